@@ -28,6 +28,11 @@ pub const AWAITS_ATTACH: &str = "wherry.awaits-attach";
 pub const JOB: &str = "wherry.job";
 /// In the spec of a task of `ctl run`: the service that it is a copy of.
 pub const RUN_OF: &str = "wherry.run-of";
+/// In the spec of a follower: the service whose standby copy it keeps in sync.
+pub const FOLLOWER_OF: &str = "wherry.follower-of";
+/// In the spec of a database with `standby.sync` or `backup.wal`: its volume's key. It replaces the container when a
+/// volume gets such a key, because the container then needs another mount.
+pub const POSTGRES: &str = "wherry.postgres";
 /// A JSON map from the environment variables that hold a sealed value to the names of the stored variables.
 pub const SEALED: &str = "wherry.sealed";
 /// On an anonymous volume: its mount path in the container.

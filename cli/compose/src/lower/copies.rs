@@ -7,8 +7,8 @@ use std::time::Duration;
 use proto_model::id::ServiceName;
 use proto_model::spec::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy, CopyProblem, MAX_PAUSE_MS,
-    ProjectSpec, RestoreTest, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy, copy_problems,
-    is_path_in_volume,
+    ProjectSpec, RestoreTest, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy, SyncKind,
+    WAL_KEEP_MS, copy_problems, is_path_in_volume,
 };
 use proto_model::syntax::is_docker_name;
 
@@ -57,14 +57,8 @@ fn policy(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Option<
         backup: keys.take("backup").and_then(|f| backup(cx, &f, scope)),
         max_pause_ms: keys.take_filled("max_pause").and_then(|f| duration_within(cx, &f, MAX_PAUSE_MS)),
     };
-    // Elsewhere an empty key means an absent one. Here its writer would believe that there are copies.
-    for (key, empty) in keys.all().filter(|(_, field)| field.node.value == Value::Null) {
-        match key {
-            "standby" => cx.empty(&empty, "write `true`, `false` or `{every: 1m}`"),
-            "backup" => cx.empty(&empty, "add `schedule` and `to` under this key, or remove the key"),
-            _ => {}
-        }
-    }
+    refuse_empty(cx, &keys, "standby", "write `true`, `false` or `{every: 1m}`");
+    refuse_empty(cx, &keys, "backup", "add `schedule` and `to` under this key, or remove the key");
     keys.finish(cx, &[]);
     (policy != CopyPolicy::default()).then_some(policy)
 }
@@ -83,10 +77,12 @@ fn standby(cx: &mut Context<'_>, field: &Field<'_>) -> Option<StandbyPolicy> {
     if let Value::Scalar(_) = field.node.value {
         let read = |text: &str| crate::words::boolean(text).ok_or("write `true` or `{every: 1m}`".to_owned());
         let is_on = cx.word(field, "true, false or a map", |scalar| read(&scalar.text))?;
-        return is_on.then_some(StandbyPolicy { every_ms: STANDBY_EVERY_DEFAULT_MS, max_age_ms: None });
+        return is_on.then_some(StandbyPolicy { every_ms: STANDBY_EVERY_DEFAULT_MS, max_age_ms: None, sync: None });
     }
     let mut keys = cx.map_or(field, "true, false or a map")?;
     let (every, max_age) = (keys.take_filled("every"), keys.take_filled("max_age"));
+    let sync = keys.take("sync").and_then(|f| sync_kind(cx, &f));
+    refuse_empty(cx, &keys, "sync", "write `sync: postgres`, or remove the key");
     keys.finish(cx, &[]);
     let max_age_ms = max_age.as_ref().and_then(|f| cx.duration_ms(f));
     let every_ms = every.map_or(Some(STANDBY_EVERY_DEFAULT_MS), |f| duration_within(cx, &f, STANDBY_EVERY_MS))?;
@@ -95,7 +91,28 @@ fn standby(cx: &mut Context<'_>, field: &Field<'_>) -> Option<StandbyPolicy> {
             format!("`{}` must be longer than `every`, which is {:?}", field.path, Duration::from_millis(every_ms));
         cx.problem(field.node.at, message, "raise the value, or remove it to use the default of three times `every`");
     }
-    Some(StandbyPolicy { every_ms, max_age_ms })
+    Some(StandbyPolicy { every_ms, max_age_ms, sync })
+}
+
+fn sync_kind(cx: &mut Context<'_>, field: &Field<'_>) -> Option<SyncKind> {
+    let hint = "only PostgreSQL can be kept in sync; for other data, remove `sync` to get a copy at intervals";
+    cx.word(field, "`postgres`", |scalar| {
+        (scalar.text == "postgres").then_some(SyncKind::Postgres).ok_or(hint.to_owned())
+    })
+}
+
+/// Elsewhere an empty key means an absent one. Here its writer would believe in a protection that is not there.
+fn refuse_empty(cx: &mut Context<'_>, keys: &Fields<'_>, key: &str, hint: &str) {
+    if let Some((_, empty)) = keys.all().find(|(own, field)| *own == key && field.node.value == Value::Null) {
+        cx.empty(&empty, hint);
+    }
+}
+
+fn wal_period(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u64> {
+    let hint = "write how far back a restore must reach, such as `7d` or `12h`";
+    cx.word(field, "a duration from 1h to 90d", |scalar| {
+        crate::words::duration_ms(&scalar.text).ok().filter(|ms| WAL_KEEP_MS.contains(ms)).ok_or(hint.to_owned())
+    })
 }
 
 fn required<'a>(cx: &mut Context<'_>, keys: &mut Fields<'a>, key: &'static str, hint: &str) -> Option<Field<'a>> {
@@ -121,11 +138,11 @@ fn backup(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Option<
     // A mistake in `timezone` is reported once.
     let timezone = timezone.filter(|_| schedule.is_some());
     let test = keys.take("test").and_then(|f| restore_test(cx, &f, timezone.as_ref(), scope));
-    if let Some((_, empty)) = keys.all().find(|(key, field)| *key == "test" && field.node.value == Value::Null) {
-        cx.empty(&empty, "add `schedule` under this key, or remove the key");
-    }
+    refuse_empty(cx, &keys, "test", "add `schedule` under this key, or remove the key");
+    let wal_keep_ms = keys.take("wal").and_then(|f| wal_period(cx, &f));
+    refuse_empty(cx, &keys, "wal", "write how far back a restore must reach, such as `7d`, or remove the key");
     keys.finish(cx, &[]);
-    Some(BackupPolicy { schedule: schedule?, target: target?, keep, before, after, exclude, test })
+    Some(BackupPolicy { schedule: schedule?, target: target?, keep, before, after, exclude, test, wal_keep_ms })
 }
 
 fn restore_test(

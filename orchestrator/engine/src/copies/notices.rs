@@ -1,8 +1,9 @@
 //! What `ctl plan` and `ctl apply` say about the copies of a manifest's volumes.
 
 use proto_model::command;
+use proto_model::duration::age;
 use proto_model::id::ServiceName;
-use proto_model::spec::{ProjectSpec, ServiceSpec, is_database_directory};
+use proto_model::spec::{CopyPolicy, ProjectSpec, ServiceSpec, database_of, is_database_directory};
 use std::collections::BTreeSet;
 
 use super::backup;
@@ -60,9 +61,55 @@ pub fn of(state: &State, spec: &ProjectSpec, all: &mut Notices) {
                 format!("volume `{key}` is no longer backed up, because the file does not set `backup` for it")
             }),
         );
+        notices.extend(weakened(key, was, &now));
     }
     all.add(NoticeKind::CopiesEnded, notices);
+    for (key, now) in &spec.copies {
+        let was = present.and_then(|present| present.copies.get(key));
+        if now.needs_postgres() && database_of(spec, key).is_none() {
+            let text =
+                format!("no service writes to volume `{key}`, so `standby.sync` and `backup.wal` have no effect");
+            all.add(NoticeKind::CopyProblem, [text]);
+        } else {
+            all.add(NoticeKind::AboutData, begun(key, was, now));
+        }
+    }
     spec.services.iter().for_each(|(name, service)| of_standby(state, spec, name, service, all));
+}
+
+/// What a database loses while its standby copy or its backups stay.
+fn weakened(key: &str, was: &CopyPolicy, now: &CopyPolicy) -> Vec<String> {
+    let sync = (was.sync().is_some() && now.standby.is_some() && now.sync().is_none()).then(|| {
+        format!("volume `{key}` loses its follower, so a failover will lose the commits since the last standby copy")
+    });
+    let wal = match (was.wal_keep_ms(), now.wal_keep_ms()) {
+        (Some(_), None) if now.backup.is_some() => {
+            Some(format!("the write-ahead log of volume `{key}` is no longer backed up"))
+        }
+        (Some(was), Some(now)) if now < was => {
+            Some(format!("the write-ahead log of volume `{key}` is kept for {} instead of {}", age(now), age(was)))
+        }
+        _ => None,
+    };
+    sync.into_iter().chain(wal).collect()
+}
+
+/// An apply ends before a new protection is in place.
+fn begun(key: &str, was: Option<&CopyPolicy>, now: &CopyPolicy) -> Vec<String> {
+    let sync = (now.sync().is_some() && was.and_then(CopyPolicy::sync).is_none()).then(|| {
+        format!(
+            "volume `{key}` gets a follower once its database runs. Until `{}` shows `in sync`, the loss of its node \
+             can lose commits",
+            command!("ctl volume list")
+        )
+    });
+    let wal = (now.wal_keep_ms().is_some() && was.and_then(CopyPolicy::wal_keep_ms).is_none()).then(|| {
+        format!(
+            "volume `{key}` can be restored to a time only from its next backup on; `{}` shows the span",
+            command!("ctl backup list")
+        )
+    });
+    sync.into_iter().chain(wal).collect()
 }
 
 /// The other volume that a service has had so far where it is to mount `key`.
@@ -92,10 +139,15 @@ pub fn uncopied_databases(state: &State, spec: &ProjectSpec) -> Vec<String> {
     let keys = BTreeSet::from_iter(
         of_databases.filter_map(|mount| mount.volume()).filter(is_new).filter(is_plain).filter(has_none),
     );
+    let is_postgres = |key: &str| {
+        let mut mounts = spec.services.values().flat_map(|service| &service.container.mounts);
+        mounts.any(|mount| mount.volume() == Some(key) && mount.target.starts_with("/var/lib/postgresql"))
+    };
     let notice = |key| {
+        let more = if is_postgres(key) { ". With `standby: {sync: postgres}`, a failover loses no commit" } else { "" };
         format!(
             "volume `{key}` holds a database and has no backup or standby copy; set `standby` or `backup` under \
-             the volume's `x-wherry` key"
+             the volume's `x-wherry` key{more}"
         )
     };
     keys.into_iter().map(notice).collect()
@@ -125,6 +177,13 @@ fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &S
         keys.partition(|key| spec.copies.get(*key).is_some_and(|p| p.standby.is_some()));
     let Some(key) = copied.first() else { return };
     let fence = service.failover.lease_ms().map(|lease_ms| {
+        if spec.copies[*key].sync().is_some() {
+            return format!(
+                "with `on_lost: fence`, `{name}` is stopped whenever its agent or the servers are unreachable for {}. A \
+                 copy that is in sync takes over without that, so you can remove `on_lost`",
+                span(lease_ms)
+            );
+        }
         format!(
             "with `on_lost: fence`, the standby copy of `{key}` takes over automatically if the node is lost. To \
              make that safe, `{name}` is stopped whenever its agent or the servers are unreachable for {}",

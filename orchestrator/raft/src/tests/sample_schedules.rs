@@ -9,6 +9,7 @@ use orchestrator_engine::model::copies::{
     BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause,
 };
 use orchestrator_engine::model::job::JobStep;
+use orchestrator_engine::model::wal::{Destination, Position, Shipment, WalChange};
 use orchestrator_engine::{Command, Leases, Outcome, Stamped, State, apply, reconcile};
 use proto::id::ServerId;
 use proto::inventory::Inventory;
@@ -23,7 +24,7 @@ use super::sample::{digest, every_command, node};
 
 const NOW: Time = Time(1_000);
 
-fn accept(state: &mut State, command: &Command) {
+pub(super) fn accept(state: &mut State, command: &Command) {
     let outcome =
         apply(state, &Stamped { at: NOW, wall: Wall(2_000), request: None, by: None, command: command.clone() });
     assert!(!matches!(outcome, Outcome::Rejected(_)), "{command:?}: {outcome:?}");
@@ -151,8 +152,10 @@ pub(super) fn with_reverted_volume() -> (Vec<(&'static str, Command)>, State) {
     let newer = Mirror { node: proto::id::NodeId(99), name: "standby-1".to_owned(), generation: Revision(70) };
     let marked = change(CopyChange::Marked { set: set.clone(), marks });
     let reverted = change(CopyChange::Reverted { set: set.clone(), newer: Some(newer) });
+    let doubted = change(CopyChange::Doubted { set: set.clone() });
     let set_aside = change(CopyChange::StandbySetAside { set, previous: vec!["data.previous-standby-70".to_owned()] });
     accept(&mut state, &marked);
+    accept(&mut state.clone(), &doubted);
     accept(&mut state, &reverted);
     assert!(state.volumes().all(|volume| volume.mark == 70 && volume.is_reverted && volume.standby.is_newer));
     accept(&mut state.clone(), &set_aside);
@@ -161,6 +164,7 @@ pub(super) fn with_reverted_volume() -> (Vec<(&'static str, Command)>, State) {
     accept(&mut state.clone(), &forgotten);
     let changes = vec![
         ("marked-13", marked),
+        ("doubted-13", doubted),
         ("reverted-13", reverted),
         ("standby-set-aside-13", set_aside),
         ("forgotten-set-aside-13", forgotten),
@@ -232,7 +236,7 @@ fn spec() -> ProjectSpec {
     let before =
         vec![BackupHook { service: name("db"), command: vec!["dump".to_owned()], user: None, timeout_ms: None }];
     let policy = CopyPolicy {
-        standby: Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None }),
+        standby: Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync: None }),
         backup: Some(BackupPolicy { schedule: cron(), target: "far".to_owned(), before, ..Default::default() }),
         max_pause_ms: Some(500),
     };
@@ -244,4 +248,32 @@ fn spec() -> ProjectSpec {
         directories: Default::default(),
         copies: [("data".to_owned(), policy)].into(),
     }
+}
+
+/// The changes about a write-ahead log, and a State with a chain, a gap and a failure.
+pub(super) fn with_shipped_log() -> (Vec<(&'static str, Command)>, State) {
+    let (_, mut state) = history();
+    accept(&mut state, &Command::RaiseVersion { to: 13 });
+    let set = Group::of_one(state.volumes().next().expect("its task has a volume")).set();
+    let change = |change| Command::ChangeCopies { change: Box::new(CopyChange::Wal { set: set.clone(), change }) };
+    let shipment = Shipment {
+        chain: "5e1f".to_owned(),
+        destination: Destination { target: "far".to_owned(), epoch: state.epoch(), project: Default::default() },
+        began: state.clock(),
+        from_lsn: 1 << 24,
+        end: Position { system_id: 7, timeline: 2, lsn: 1 << 25, digest: "0a".to_owned() },
+        until: proto::revision::Wall(9),
+    };
+    let changes = vec![
+        ("wal-stopped-13", change(WalChange::Stopped)),
+        ("wal-shipped-13", change(WalChange::Shipped { shipment, broken: Some("the slot was lost".to_owned()) })),
+        ("wal-trimmed-13", change(WalChange::Trimmed { problem: Some("locked".to_owned()), baseless: None })),
+        ("wal-based-13", change(WalChange::Based { chain: "5e1f".to_owned() })),
+        ("wal-failed-13", change(WalChange::Failed { cause: "no space".to_owned() })),
+    ];
+    for (_, command) in &changes {
+        accept(&mut state, command);
+    }
+    assert!(state.volumes().all(|v| v.wal.chain.is_some() && v.wal.gap.is_some() && v.wal.failure.is_some()));
+    (changes, state)
 }

@@ -70,6 +70,7 @@ pub(super) fn admit(
         problems.extend(unreadable(error));
         readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
     })?;
+    proto::spec::label_databases(&mut spec);
     if !knows_variables && state.settings_of(Some(&spec.name)).is_some_and(|own| !own.variables.is_empty()) {
         return Err(Status::failed_precondition(
             "the project has stored variables, which this client would ignore; upgrade ctl, or set `knows_variables` \

@@ -2,7 +2,7 @@
 
 use proto::spec::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOKS_MAX, CopyPolicy, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, MAX_PAUSE_MS,
-    ProjectSpec, STANDBY_EVERY_MS, ServiceMode, ServiceSpec, copy_problems, is_path_in_volume,
+    ProjectSpec, STANDBY_EVERY_MS, ServiceMode, ServiceSpec, WAL_KEEP_MS, copy_problems, is_path_in_volume,
 };
 use proto::v1;
 use proto_schedule::Schedule;
@@ -76,6 +76,8 @@ fn of_copies(policy: &CopyPolicy) -> Option<String> {
         return Some(format!("can have at most {BACKUP_HOOKS_MAX} hooks of each kind, and each hook needs a command"));
     } else if backup.exclude.len() > BACKUP_EXCLUDES_MAX || !backup.exclude.iter().all(|path| is_path_in_volume(path)) {
         return Some(format!("can exclude at most {BACKUP_EXCLUDES_MAX} paths, each relative and without wildcards"));
+    } else if backup.wal_keep_ms.is_some_and(|ms| !WAL_KEEP_MS.contains(&ms)) {
+        return Some(format!("needs a `wal_keep_ms` in the range {WAL_KEEP_MS:?}"));
     } else if !proto::syntax::is_docker_name(&backup.target) {
         return Some("needs the name of a backup target".to_owned());
     }

@@ -158,3 +158,7 @@ pub const CLOCK_JUMPS: u32 = 13;
 pub const LINEAGE: u32 = 13;
 /// Volumes have marks, by which a node that was reverted to a snapshot is noticed.
 pub const REVERTED_NODES: u32 = 13;
+/// A follower keeps the standby copy of a PostgreSQL database in sync.
+pub const SYNC_STANDBY: u32 = 13;
+/// A backup ships PostgreSQL's write-ahead log, and can be restored to a time.
+pub const WAL_ARCHIVE: u32 = 13;

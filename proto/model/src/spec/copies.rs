@@ -10,6 +10,8 @@ pub const STANDBY_EVERY_DEFAULT_MS: u64 = 60_000;
 pub const STANDBY_EVERY_MS: RangeInclusive<u64> = 1_000..=86_400_000;
 pub const MAX_PAUSE_DEFAULT_MS: u64 = 1_000;
 pub const MAX_PAUSE_MS: RangeInclusive<u64> = 100..=60_000;
+/// From an hour to 90 days.
+pub const WAL_KEEP_MS: RangeInclusive<u64> = 3_600_000..=90 * 86_400_000;
 pub const BACKUP_HOOK_DEFAULT_MS: u64 = 3_600_000;
 /// Of `before`, and of `after`.
 pub const BACKUP_HOOKS_MAX: usize = 16;
@@ -32,6 +34,16 @@ pub struct StandbyPolicy {
     pub every_ms: u64,
     /// An older copy is not promoted automatically; `None` means three intervals.
     pub max_age_ms: Option<u64>,
+    /// A follower keeps the copy current, and a commit waits until the follower has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync: Option<SyncKind>,
+}
+
+/// The database whose replication keeps a standby copy in sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SyncKind {
+    Postgres,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -50,6 +62,9 @@ pub struct BackupPolicy {
     pub exclude: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<RestoreTest>,
+    /// PostgreSQL's write-ahead log is shipped too, and kept so that any moment of this period can be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal_keep_ms: Option<u64>,
 }
 
 /// When the newest snapshot is restored into a scratch directory, to prove that it can be.
@@ -82,6 +97,20 @@ pub struct BackupHook {
     pub user: Option<String>,
     /// `None` means `BACKUP_HOOK_DEFAULT_MS`.
     pub timeout_ms: Option<u64>,
+}
+
+impl CopyPolicy {
+    pub fn sync(&self) -> Option<SyncKind> {
+        self.standby?.sync
+    }
+
+    pub fn needs_postgres(&self) -> bool {
+        self.sync().is_some() || self.wal_keep_ms().is_some()
+    }
+
+    pub fn wal_keep_ms(&self) -> Option<u64> {
+        self.backup.as_ref()?.wal_keep_ms
+    }
 }
 
 impl BackupPolicy {

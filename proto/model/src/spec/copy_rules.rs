@@ -1,6 +1,6 @@
 //! Which volumes can have standby copies and backups. `ctl check` and the server both ask here.
 
-use super::{BackupPolicy, OnLost, ProjectSpec, ServiceMode, ServiceSpec};
+use super::{BackupPolicy, OnLost, ProjectSpec, ServiceMode, ServiceSpec, postgres_rules};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyProblem {
@@ -12,7 +12,8 @@ pub struct CopyProblem {
 
 pub fn copy_problems(spec: &ProjectSpec) -> Vec<CopyProblem> {
     let problem = |key: &String| {
-        let (message, hint) = of_volume(spec, key).or_else(|| of_services(spec, key))?;
+        let (message, hint) =
+            of_volume(spec, key).or_else(|| of_services(spec, key)).or_else(|| postgres_rules::obstacle(spec, key))?;
         Some(CopyProblem { field: format!("volumes.{key}.x-wherry"), message, hint: hint.to_owned() })
     };
     spec.copies.keys().filter_map(problem).collect()

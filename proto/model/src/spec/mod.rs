@@ -16,6 +16,7 @@ mod kernel;
 mod overlap_rules;
 mod placement;
 mod ports;
+mod postgres_rules;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
 mod scale;
@@ -42,7 +43,7 @@ pub use container::{
 pub use copies::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOK_DEFAULT_MS, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy,
     MAX_PAUSE_DEFAULT_MS, MAX_PAUSE_MS, RestoreTest, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS,
-    StandbyPolicy, is_path_in_volume,
+    StandbyPolicy, SyncKind, WAL_KEEP_MS, is_path_in_volume,
 };
 pub use copy_rules::{CopyProblem, copy_problems};
 pub use discovery_rules::{DiscoveryProblem, discovery_problems};
@@ -54,6 +55,7 @@ pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
 pub use overlap_rules::{is_database_directory, overlap_problems};
 pub use placement::{Affinity, Constraint, PlacementSpec, Reservations};
 pub use ports::{ExposedPort, PortMode, PortRange, PortSpec, Protocol};
+pub use postgres_rules::{database_of, label_databases};
 pub use scale::{ScaleMetric, ScaleSpec};
 pub use scaling_rules::{ScalingProblem, scaling_problems};
 pub use update::{BLUE_GREEN_STEPS, CANARY_EACH_DEFAULT_MS, CanarySpec, FailureAction, UpdateOrder, UpdateSpec};

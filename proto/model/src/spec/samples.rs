@@ -354,7 +354,11 @@ pub fn copy_policy() -> CopyPolicy {
     };
     let keep = Retention { last: 1, hourly: 2, daily: 3, weekly: 4, monthly: 5, yearly: 6 };
     CopyPolicy {
-        standby: Some(StandbyPolicy { every_ms: 60_000, max_age_ms: Some(300_000) }),
+        standby: Some(StandbyPolicy {
+            every_ms: 60_000,
+            max_age_ms: Some(300_000),
+            sync: Some(super::SyncKind::Postgres),
+        }),
         backup: Some(BackupPolicy {
             schedule: nightly(),
             target: "offsite".to_owned(),
@@ -363,6 +367,7 @@ pub fn copy_policy() -> CopyPolicy {
             after: vec![hook("/clean")],
             exclude: vec!["cache".to_owned()],
             test: Some(super::RestoreTest { schedule: nightly(), check: Some(hook("/check")) }),
+            wal_keep_ms: Some(604_800_000),
         }),
         max_pause_ms: Some(2_000),
     }

@@ -6,7 +6,9 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
-use crate::compat::versions::{BUILD_INPUTS, FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS};
+use crate::compat::versions::{
+    BUILD_INPUTS, FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, SYNC_STANDBY, WAL_ARCHIVE,
+};
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -26,8 +28,11 @@ const ADDED: &[(&str, u32)] = &[
     ("copies.*.backup.schedule", 11),
     ("copies.*.backup.target", 11),
     ("copies.*.backup.test", 12),
+    ("copies.*.backup.wal_keep_ms", WAL_ARCHIVE),
     ("copies.*.max_pause_ms", 11),
-    ("copies.*.standby", 11),
+    ("copies.*.standby.every_ms", 11),
+    ("copies.*.standby.max_age_ms", 11),
+    ("copies.*.standby.sync", SYNC_STANDBY),
     ("directories", 11),
     ("services.*.affinity", 11),
     ("services.*.canary", 11),

@@ -289,7 +289,7 @@ fn a_backup_policy_from_after_the_backup_is_reported() {
     cluster.accept(put(spec.clone()));
     cluster.run();
     let backup = cluster.state.clone();
-    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });
+    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync: None });
     spec.copies.insert("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() });
     cluster.accept(put(spec));
     assert!(cluster.restore(backup, Agent::Current).contains("such as placement or backups"));
@@ -518,7 +518,7 @@ fn a_late_node_does_not_merge_a_project_with_its_predecessor() {
 
 #[test]
 fn a_service_with_data_that_the_backup_lacks_has_a_warning_until_it_is_applied() {
-    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });
+    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync: None });
     let copies = BTreeMap::from([("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() })]);
     let file = || put(ProjectSpec { copies: copies.clone(), ..with_data("shop") });
     let mut cluster = Cluster::with_nodes(1);
@@ -566,7 +566,7 @@ fn a_project_with_the_name_of_an_earlier_preview_gets_nothing_of_it() {
 #[test]
 fn the_standby_copy_of_a_predecessor_is_not_promoted_automatically() {
     let mut cluster = Cluster::with_nodes(1);
-    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });
+    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync: None });
     let copies = BTreeMap::from([("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() })]);
     let file = || put(ProjectSpec { copies: copies.clone(), ..with_data("shop") });
     let group = |state: &State| Group::of_one(state.volumes().next().expect("it has one"));

@@ -89,7 +89,7 @@ fn the_other_services_keep_their_volumes_and_copies() {
         spec
     };
     let (mut cluster, mut whole) = (Cluster::new(), with_volume(shop(&[("db", "db:1"), ("dump", "db:1")]), "old"));
-    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });
+    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync: None });
     whole.copies.insert("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() });
     cluster.accept(put(whole.clone()));
     cluster.refuse(apply_only(with_volume(shop(&[("db", "db:2")]), "new"), "a"), "`dump` mounts it too");

@@ -218,7 +218,7 @@ fn copies(draw: &Draw<'_>) -> CopyPolicy {
         ..BackupPolicy::default()
     };
     CopyPolicy {
-        standby: draw.maybe(600, || StandbyPolicy { every_ms: 5_000, max_age_ms: None }),
+        standby: draw.maybe(600, || StandbyPolicy { every_ms: 5_000, max_age_ms: None, sync: None }),
         backup: draw.maybe(500, backup),
         max_pause_ms: None,
     }

@@ -40,6 +40,7 @@ pub enum Trouble {
     StandbyReverted,
     NewerCopyPromoted,
     OlderDataKept,
+    ChainBased,
     ProtectedAtTheEnd,
 }
 
@@ -48,7 +49,7 @@ impl Kind for Trouble {
         use Trouble::*;
         let commands =
             [MovedToOtherVolumes, RolledBack, Undone, ArchiveRestored, SnapshotRestored, CopyChosen, Promoted];
-        let faults = [FailedOver, HostLost, LeaderLost, Wiped, WipeNoticed, ProtectedAtTheEnd];
+        let faults = [FailedOver, HostLost, LeaderLost, Wiped, WipeNoticed, ChainBased, ProtectedAtTheEnd];
         commands.into_iter().chain(faults).chain([StandbyReverted, NewerCopyPromoted, OlderDataKept])
     }
 }
@@ -88,12 +89,12 @@ impl CopyWorld {
         db.rollback = db.update.clone();
         let schedule = Cron { expression: "0 23 * * *".to_owned(), timezone: String::new() };
         let policy = CopyPolicy {
-            standby: Some(StandbyPolicy { every_ms: 3_600_000, max_age_ms: None }),
+            standby: Some(StandbyPolicy { every_ms: 3_600_000, max_age_ms: None, sync: None }),
             backup: Some(BackupPolicy { schedule, target: TARGET.to_owned(), ..BackupPolicy::default() }),
             max_pause_ms: None,
         };
         let declared = (15..=17).filter(|other| *other == major || self.rng.chance(700)).flat_map(keys).chain(old);
-        let spec = ProjectSpec {
+        let mut spec = ProjectSpec {
             name: service().project,
             services: [(service().service, db)].into(),
             volumes: declared.map(|key| (key, Default::default())).collect(),
@@ -101,6 +102,9 @@ impl CopyWorld {
             networks: Default::default(),
             directories: Default::default(),
         };
+        if let Some(backup) = spec.copies.values_mut().next().and_then(|data| data.backup.as_mut()) {
+            backup.wal_keep_ms = self.archive.is_used.then_some(86_400_000);
+        }
         self.say(format_args!("apply {major} with {image}"));
         self.commit(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: true })
     }

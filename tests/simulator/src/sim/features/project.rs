@@ -3,10 +3,10 @@
 use proto::id::ServiceName;
 use proto::route::Route;
 use proto::spec::{
-    CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, Cron, Dependency, DependencyCondition,
-    FailureAction, HealthCheck, HealthSpec, Hook, JobSchedule, JobSpec, Mount, MountSource, NetworkAttachment, OnLost,
-    PortMode, PortSpec, Probe, ProjectSpec, Protocol, RestartPolicy, ScaleSpec, ServiceMode, ServiceSpec,
-    StandbyPolicy, UpdateOrder, UpdateSpec, overlap_problems,
+    BackupPolicy, CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, Cron, Dependency,
+    DependencyCondition, FailureAction, HealthCheck, HealthSpec, Hook, JobSchedule, JobSpec, Mount, MountSource,
+    NetworkAttachment, OnLost, PortMode, PortSpec, Probe, ProjectSpec, Protocol, RestartPolicy, ScaleSpec, ServiceMode,
+    ServiceSpec, StandbyPolicy, SyncKind, UpdateOrder, UpdateSpec, copy_problems, overlap_problems,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -128,9 +128,15 @@ impl Edit {
             matches!(self.feature, Feature::Volume | Feature::Standby | Feature::HostPath | Feature::SharedStorage);
         service.overlap_writers |= writes && service.job.is_none() && self.one([false, true]);
         project.services.insert(name(self.service), service);
-        // The key gives way, so that it keeps no other feature out.
+        // This key and those for PostgreSQL give way, so that they keep no other feature out.
         for refused in overlap_problems(&project) {
             project.services.get_mut(&refused.service)?.overlap_writers = false;
+        }
+        if !copy_problems(&project).is_empty() {
+            for copies in project.copies.values_mut() {
+                copies.backup = None;
+                copies.standby.iter_mut().for_each(|standby| standby.sync = None);
+            }
         }
         let users = || project.services.values().filter(|service| mounts_path(service));
         let agree = users().all(has_portable_paths) || !users().any(has_portable_paths);
@@ -236,9 +242,18 @@ impl Edit {
             Feature::Volume => mount_volume(project, service, key, self.one([false, false, true])),
             Feature::Standby => {
                 mount_volume(project, service, key, false);
-                let policy = StandbyPolicy { every_ms: self.one([10_000, 30_000]), max_age_ms: None };
+                let policy = StandbyPolicy { every_ms: self.one([10_000, 30_000]), max_age_ms: None, sync: None };
                 project.copies.entry(key.to_owned()).or_default().standby = Some(policy);
                 service.failover.on_lost = self.one([None, Some(OnLost::Fence), Some(OnLost::Fence)]);
+                let copies = project.copies.get_mut(key)?;
+                copies.standby.as_mut()?.sync = self.one([None, Some(SyncKind::Postgres)]);
+                copies.backup =
+                    self.one([None, None, Some(3_600_000), Some(86_400_000)]).map(|wal_keep_ms| BackupPolicy {
+                        schedule: Cron { expression: "0 3 * * *".to_owned(), timezone: String::new() },
+                        target: "far".to_owned(),
+                        wal_keep_ms: Some(wal_keep_ms),
+                        ..BackupPolicy::default()
+                    });
             }
             _ => {
                 mount_volume(project, service, "nfs", false);

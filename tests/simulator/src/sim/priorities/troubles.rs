@@ -105,7 +105,7 @@ impl PriorityWorld {
         (web.replicas, worker.restart) = (self.rng.range(1, 3) as u32, RestartPolicy::No);
         let has_standby = project.as_str() == PRODUCTION;
         db.failover.on_lost = has_standby.then_some(OnLost::Fence);
-        let standby = Some(StandbyPolicy { every_ms: 10_000, max_age_ms: Some(3_600_000) });
+        let standby = Some(StandbyPolicy { every_ms: 10_000, max_age_ms: Some(3_600_000), sync: None });
         let copies = has_standby.then(|| ("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() }));
         let services = [(DATABASE, db), (STATELESS, web), ("worker", worker)];
         ProjectSpec {
