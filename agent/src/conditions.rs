@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::export::Statuses;
 use crate::host_checks::HostProblems;
+use crate::replication::Reports;
 use crate::view::View;
 
 /// Publishes the conditions whenever a source changes, until all sources end.
@@ -18,7 +19,7 @@ pub(crate) async fn keep(
     mut host: watch::Receiver<HostProblems>,
     mut shutting_down: watch::Receiver<bool>,
     mut closed_ports: watch::Receiver<Vec<ClosedPort>>,
-    mut exports: watch::Receiver<Statuses>,
+    (mut exports, mut sync): (watch::Receiver<Statuses>, watch::Receiver<Reports>),
     conditions: watch::Sender<NodeConditions>,
 ) {
     let first_of = |one: String, other: String| if one.is_empty() { other } else { one };
@@ -40,6 +41,7 @@ pub(crate) async fn keep(
             disk_warning: of_host.disk_warning,
             closed_ports: closed_ports.borrow_and_update().clone(),
             exports: exports.borrow_and_update().clone(),
+            sync: sync.borrow_and_update().clone(),
             certificate_problem: of_host.certificate,
             network_problem: first_of(firewall_problem.borrow_and_update().clone(), status.warning),
             network_repair: status.repair,
@@ -58,6 +60,7 @@ pub(crate) async fn keep(
             Ok(()) = shutting_down.changed() => {}
             Ok(()) = closed_ports.changed() => {}
             Ok(()) = exports.changed() => {}
+            Ok(()) = sync.changed() => {}
             else => return,
         }
     }

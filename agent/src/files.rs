@@ -117,13 +117,18 @@ impl Files {
             let path = self.place(assignment, index, file).await?;
             placed.files.insert(file.target.clone(), path);
         }
-        let dir = self.plain.join(assignment.task.to_string());
+        let dir = self.task_dir(assignment.task);
         make_dir(&dir)?;
         placed.resolv_conf = dir.join(RESOLV_CONF);
         if fs::read(&placed.resolv_conf).ok().as_deref() != Some(resolv_conf.as_bytes()) {
             write(&placed.resolv_conf, resolv_conf.as_bytes(), 0o444, None)?;
         }
         Ok(TaskFiles { dir, ..placed })
+    }
+
+    /// It is on disk, and is removed when the task has ended.
+    pub fn task_dir(&self, task: TaskId) -> PathBuf {
+        self.plain.join(task.to_string())
     }
 
     pub fn source(&self) -> &Arc<dyn BlobSource> {

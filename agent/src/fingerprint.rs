@@ -79,7 +79,9 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_COPIES.to_owned()));
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_COPY_CHECKS.to_owned()));
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_MARKS.to_owned()));
+    features.extend(advertised.can_copy.then(|| proto::node::FEATURE_SYNC.to_owned()));
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_SOURCES.to_owned()));
+    features.extend(advertised.can_copy.then(|| proto::node::FEATURE_WAL.to_owned()));
     features.extend(advertised.has_restic.then(|| proto::node::FEATURE_RESTIC.to_owned()));
     features.extend(advertised.has_unusable_restic.then(|| proto::node::FEATURE_RESTIC_UNUSABLE.to_owned()));
     features

@@ -6,9 +6,11 @@
 mod capture;
 mod direct;
 pub mod features;
+mod follower;
 mod freezer;
 mod hooks;
 mod install;
+mod marked_directory;
 mod pass_limits;
 pub mod restic;
 mod restore_test;
@@ -20,6 +22,7 @@ mod tests;
 mod transport;
 mod unfinished;
 mod volume_marks;
+mod wal;
 mod writers;
 
 use proto::id::NodeId;
@@ -32,6 +35,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::runtime::ContainerRuntime;
+pub use follower::FollowerCopy;
 pub use freezer::thaw_leftovers;
 use pass_limits::PassLimits;
 pub(crate) use step::AGENT_TOO_OLD;
@@ -90,6 +94,7 @@ impl Copies {
             }
             Step::Install(step) => {
                 let mirror = storage.open(&name, Purpose::Install, cancel).await?;
+                Box::pin(follower::promote(&*context.runtime, &mirror)).await?;
                 let installed = install::install(&context.runtime, &marks, node, &mirror, &step).await;
                 let previous = installed.inspect_err(|_| self.install_failed.notify_one())?;
                 // A snapshot from before this has other data. The data is in place, so a failure only hides that.
@@ -110,10 +115,13 @@ impl Copies {
                 Ok(MirrorResult { generations, ..MirrorResult::default() })
             }
             Step::LookUp(step) => {
-                let marks = volume_marks::read(&context.runtime, step.volumes).await?;
+                let (marks, replaced) = volume_marks::read(&context.runtime, step.volumes).await?;
                 let look = move || Ok((storage.generations(step.mirrors.keys()), storage.look_up(step.mirrors)));
                 let (generations, complete) = blocking(look).await?;
-                Ok(MirrorResult { complete, marks, generations, ..MirrorResult::default() })
+                Ok(MirrorResult { complete, marks, generations, replaced, ..MirrorResult::default() })
+            }
+            Step::Restic(step) if wal::needs_database(&step) => {
+                Box::pin(wal::perform(&context, &self.limits, &storage, &name, &owner, step, leader)).await
             }
             Step::Restic(step) => {
                 Box::pin(restic::perform(&storage, &name, &owner, step, restic::Limits::ON_NODE, leader, cancel)).await
@@ -173,6 +181,11 @@ impl Copies {
             dir.ok_or_else(|| problem("cannot find Docker's data directory; check that Docker runs on the node"))?;
         Ok(Storage::new(&dir, node, self.turns.clone()))
     }
+}
+
+/// Raises a volume's mark by one.
+pub async fn raise_mark(runtime: &Arc<dyn ContainerRuntime>, volume: String) -> Result<()> {
+    volume_marks::raise(runtime, vec![volume], 0).await.map(drop)
 }
 
 fn names_in(step: &CaptureStep) -> Vec<String> {

@@ -6,6 +6,8 @@
 //!                           state/              the sender's
 //!                           copy/root/          the receiver's
 //!                           copy/restored/      or a snapshot's directories, which are whole once `restored.json` exists
+//!                           copy/follower.json  a follower has changed the receiver's copy
+//!                           copy/promoted.json  and does not start again
 //!                           copy/install.json   the copy is used up
 //! ```
 //! `copy` is renamed before it is deleted, so that a half-deleted copy is never taken for a whole one.
@@ -207,6 +209,15 @@ impl Mirror {
         self.dir.join("copy/restored.json")
     }
 
+    /// Holds the generation.
+    pub fn follower_mark(&self) -> PathBuf {
+        self.dir.join("copy/follower.json")
+    }
+
+    pub fn promotion_mark(&self) -> PathBuf {
+        self.dir.join("copy/promoted.json")
+    }
+
     pub fn install_journal(&self) -> PathBuf {
         self.dir.join("copy/install.json")
     }
@@ -238,7 +249,8 @@ impl Mirror {
 
     /// Starts afresh unless the receiver can build on what is there.
     pub async fn prepare_to_receive(&self) -> Result<()> {
-        if self.install_journal().try_exists()? || !self.root().try_exists()? { self.clear().await } else { Ok(()) }
+        let is_used = self.install_journal().try_exists()? || self.follower_mark().try_exists()?;
+        if is_used || !self.root().try_exists()? { self.clear().await } else { Ok(()) }
     }
 
     pub async fn whole_copy(&self, at_least: u64) -> Result<WholeCopy> {
@@ -252,6 +264,9 @@ impl Mirror {
             return WholeCopy { dir: self.restored(), generation }.at_least(at_least);
         }
         let root = self.root();
+        if let Some(generation) = load(self.follower_mark()).await? {
+            return WholeCopy { dir: agent_mirror::data_dir(&root), generation }.at_least(at_least);
+        }
         let stamp = blocking(move || if root.try_exists()? { agent_mirror::settle(&root) } else { Ok(None) }).await?;
         let stamp =
             stamp.ok_or_else(|| problem("this node has no complete copy of the volume; repeat the operation"))?;

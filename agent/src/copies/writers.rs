@@ -69,12 +69,12 @@ impl Sources {
 
     pub fn list(&self) -> Vec<Source> {
         let both = self.checks.iter().zip(&self.dirs);
-        let excluded = |name: &str| {
+        let excluded = |name: &str, dir: &Path| {
             let own = self.excluded.iter().filter_map(|path| path.strip_prefix(name)?.strip_prefix('/'));
-            own.map(str::to_owned).collect()
+            own.map(str::to_owned).chain(agent_postgres::data_dir::slot_dirs(dir)).collect()
         };
         both.map(|(check, (dir, _))| Source {
-            excluded: excluded(&check.name),
+            excluded: excluded(&check.name, dir),
             ..Source::whole(&check.name, dir.clone())
         })
         .collect()

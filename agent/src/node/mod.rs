@@ -44,6 +44,7 @@ use crate::images::garbage_collection;
 use crate::ledger::Ledger;
 use crate::link::{Host, Link, ServerAddress, ServerBlobs};
 use crate::log_streams::LogStreams;
+use crate::replication::Replication;
 use crate::reporter::Reporter;
 use crate::runtime::ContainerRuntime;
 use crate::runtime::docker::DockerRuntime;
@@ -171,7 +172,7 @@ async fn serve(
     let responses = crate::load::responses::report(sampler.history.clone(), network.load_sender.clone());
     tasks.spawn("response reporter", responses);
     let (log_spool, exports) = node.start_exports(sampler.clone(), &mut tasks);
-    let conditions = node.start_conditions(&config, &network, exports, &mut tasks);
+    let conditions = node.start_conditions(&config, &network, exports, Arc::clone(&files), &mut tasks);
     node.start_image_collection(&config, sampler.history.clone(), &mut tasks);
     let (inventory_tx, inventory) = watch::channel(None);
     tasks.spawn(
@@ -260,6 +261,7 @@ impl Node {
         config: &Config,
         network: &Network,
         exports: watch::Receiver<Statuses>,
+        files: Arc<Files>,
         tasks: &mut Tasks,
     ) -> watch::Receiver<NodeConditions> {
         let (problems_tx, problems) = watch::channel(Default::default());
@@ -273,11 +275,15 @@ impl Node {
             let host = config.advertised.name.clone().unwrap_or_else(hostname);
             tasks.spawn("host checks", host_checks::run(runtime, ledger, disks, host, self.views.clone(), problems_tx));
         }
+        let (reports, sync) = watch::channel(Default::default());
+        let (runtime, data_dir) = (Arc::clone(&self.runtime), config.data_dir.clone());
+        let replication = Replication { node: self.id, runtime, files, data_dir, views: self.views.clone(), reports };
+        tasks.spawn("replication", replication.run(self.sets.clone()));
         let (status, firewall) = (network.status.clone(), network.firewall_problem.clone());
         let (views, shutting_down) = (self.views.clone(), config.shutdown.begun.subscribe());
         tasks.spawn(
             "conditions",
-            conditions::keep(views, status, firewall, problems, shutting_down, closed, exports, conditions_tx),
+            conditions::keep(views, status, firewall, problems, shutting_down, closed, (exports, sync), conditions_tx),
         );
         conditions
     }

@@ -8,6 +8,7 @@ use proto::assignment::{Assignment, NodeNetwork};
 use proto::compat::causes::{DATA_BLOCKED, NO_MOUNT_SOURCE};
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
+use std::path::Path;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,7 @@ use crate::files::{Files, TaskFiles};
 use crate::history::NodeHistory;
 use crate::hooks;
 use crate::images::garbage_collection::OwnImages;
+use crate::replication::start::{Starts, clean_up};
 use crate::runtime::{ContainerRuntime, CreateRequest, Created, Identity, ImageInfo, RuntimeError};
 
 /// The result of inspecting a container.
@@ -44,6 +46,7 @@ pub struct StepRunner {
     images: ImageSource,
     artifacts: Artifacts,
     installs: UnfinishedInstalls,
+    databases: Starts,
     creates: Arc<StartLimit>,
     gate: NetworkGate,
     history: NodeHistory,
@@ -84,7 +87,7 @@ impl StepRunner {
     pub fn new(
         runtime: Arc<dyn ContainerRuntime>,
         files: Arc<Files>,
-        data_dir: &std::path::Path,
+        data_dir: &Path,
         gate: NetworkGate,
         history: NodeHistory,
         log_spool: LogSpool,
@@ -95,6 +98,7 @@ impl StepRunner {
         let own = OwnImages::of(data_dir);
         let images = ImageSource::new(runtime.clone(), files.source().clone(), artifacts.clone(), own, image_limit);
         StepRunner {
+            databases: Starts { runtime: runtime.clone(), files: files.clone(), data_dir: data_dir.to_owned() },
             runtime,
             files,
             images,
@@ -123,6 +127,7 @@ impl StepRunner {
             }
             Step::Remove { container } => {
                 self.history.save_log(&*self.runtime, container, &context.assignment).await;
+                Box::pin(clean_up(&*self.runtime, &context.assignment)).await;
                 self.remove(container).await
             }
             Step::ReadImage => self.read_image(context).await,
@@ -174,7 +179,9 @@ impl StepRunner {
         paths(context).await?;
         let image = self.image(context, pull).await?;
         keeps_data(context, &image)?;
-        let placed = self.files(context).await?;
+        let mut placed = self.files(context).await?;
+        let mounts = Box::pin(self.databases.mounts(context.identity.node, &context.assignment)).await;
+        placed.files.extend(mounts.map_err(|why| StepError::Failed(StepFailure::Refused(why)))?);
         let filled = self.with_sealed_values(context).await?;
         self.fill_volumes(context).await?;
         let permit = tokio::select! {
@@ -302,6 +309,9 @@ impl StepRunner {
         }
         let rules = context.cancel.run_until_cancelled(self.gate.before_start(&context.assignment)).await;
         rules.ok_or(StepError::Cancelled)?.map_err(|why| StepError::Failed(StepFailure::Fetch(why)))?;
+        let prepare = Box::pin(self.databases.prepare(context.identity.node, &context.assignment));
+        let prepared = context.cancel.run_until_cancelled(prepare).await.ok_or(StepError::Cancelled)?;
+        let _lent = prepared.map_err(|why| StepError::Failed(StepFailure::Refused(why)))?;
         // A fenced start waits for no permit: its lease could end meanwhile.
         if let Some(fence) = &context.fence {
             let lease =
@@ -411,7 +421,8 @@ fn slot_volumes(context: &StepContext, image: &ImageInfo, known: &VolumesByPath)
     let (assignment, spec) = (&context.assignment, &context.assignment.container);
     let written = spec.mounts.iter().filter(|m| m.source == MountSource::Anonymous).map(|m| &m.target);
     let unlisted = known.keys().filter(|_| image.is_opaque);
-    let paths = image.volumes.iter().chain(written).chain(unlisted).filter(|path| !spec.covers(path));
+    let is_copy = |path: &str| assignment.sync.as_ref().is_some_and(|duty| Path::new(&duty.target) == Path::new(path));
+    let paths = image.volumes.iter().chain(written).chain(unlisted).filter(|path| !spec.covers(path) && !is_copy(path));
     let clean = paths.map(|path| format!("/{}", path.trim_matches('/')));
     clean
         .map(|path| {

@@ -239,6 +239,10 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             #[cfg(target_os = "linux")]
             ClusterCommand::Join(join) => Box::pin(command::cluster::local::join(session, join)).await,
             #[cfg(target_os = "linux")]
+            ClusterCommand::ReleaseCommits(release) => {
+                Box::pin(command::cluster::release_commits::run(session, release)).await
+            }
+            #[cfg(target_os = "linux")]
             ClusterCommand::Leave(leave) => Box::pin(command::cluster::leave::run(session, leave)).await,
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Init(_) => {
@@ -248,6 +252,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Join(_)
             | ClusterCommand::Leave(_)
+            | ClusterCommand::ReleaseCommits(_)
             | ClusterCommand::Install(_)
             | ClusterCommand::Uninstall(_) => Err(Failure::needs_linux()),
             ClusterCommand::Adopt(adopt) => Box::pin(command::cluster::adopt::run(session, adopt)).await,

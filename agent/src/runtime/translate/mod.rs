@@ -119,7 +119,11 @@ pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCr
         stdin_once: spec.labels.contains_key(label::AWAITS_ATTACH).then_some(true),
         user: spec.user.clone(),
         working_dir: spec.working_dir.clone(),
-        stop_signal: spec.stop_signal.clone(),
+        stop_signal: match &assignment.sync {
+            // PostgreSQL's fast shutdown. A failover waits for it.
+            Some(duty) if duty.role.is_follower() => Some("SIGINT".to_owned()),
+            _ => spec.stop_signal.clone(),
+        },
         stop_timeout: Some(spec.stop_grace_ms.div_ceil(1000) as i64),
         exposed_ports: spec.isolation.network_of.is_none().then(|| exposed_ports(assignment)),
         healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }),

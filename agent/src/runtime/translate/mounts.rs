@@ -50,8 +50,9 @@ pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), R
         ..DockerMount::default()
     }));
     for (target, path) in files(request)? {
-        // Only an upload can be writable.
-        let read_only = written.iter().find(|mount| mount.target == target).is_none_or(|mount| mount.read_only);
+        // Only an upload and a follower's copy can be writable.
+        let is_copy = request.assignment.sync.as_ref().is_some_and(|duty| duty.target == target);
+        let read_only = written.iter().find(|mount| mount.target == target).map_or(!is_copy, |mount| mount.read_only);
         match label_for_containers(&target, &path, read_only) {
             Some(bind) => binds.push(bind),
             None => mounts.push(bind_mount(path, None, plain(&target, read_only))?),

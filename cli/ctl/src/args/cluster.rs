@@ -28,6 +28,9 @@ pub enum ClusterCommand {
     Join(ClusterJoinArgs),
     /// Remove Wherry's programs, containers and cluster data from this host; volumes are kept
     Leave(ClusterLeaveArgs),
+    /// While the servers are down, let a database on this host commit without its synchronous standby
+    #[command(after_help = RELEASE_COMMITS_HELP)]
+    ReleaseCommits(ReleaseCommitsArgs),
     /// Install Wherry and its systemd units on this host, without starting them
     Install(InstallArgs),
     /// Stop Wherry on this host, and remove its binary, systemd units and network rules; containers and data are kept
@@ -39,6 +42,19 @@ pub enum ClusterCommand {
     /// Re-encrypt all secrets with a new key; run the command again to resume an interrupted rotation
     #[command(name = "rotate-key", after_help = ROTATE_KEY_HELP)]
     RotateKey(RotateKeyArgs),
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct ReleaseCommitsArgs {
+    /// The database's service [default: the only one on this host whose commits wait for a follower]
+    #[arg(value_name = "PROJECT/SERVICE")]
+    pub service: Option<String>,
+    /// The directory that was passed as --dir to `ctl cluster init` or `ctl cluster join`
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -209,6 +225,15 @@ On a host with systemd, Wherry's units are installed and started. Without
 systemd, or with --dir, Wherry runs as background processes. These processes
 keep running when you close the terminal, but you must run the same command
 again after a reboot.";
+
+const RELEASE_COMMITS_HELP: &str = "\
+EXAMPLES
+  wherry cluster release-commits shop/db    run this on the database's host
+
+When a follower is lost, the leader releases the database's commits within
+seconds. Use this command only if there is no leader. Until the servers hear of
+it, they consider the standby copy to be in sync, and a promotion would lose
+the commits that were made since the release.";
 
 const ROTATE_KEY_HELP: &str = "\
 EXAMPLES

@@ -17,6 +17,8 @@ pub mod leave;
 #[cfg(target_os = "linux")]
 pub mod local;
 #[cfg(target_os = "linux")]
+pub mod release_commits;
+#[cfg(target_os = "linux")]
 pub mod restore;
 #[cfg(target_os = "linux")]
 mod upgrade_host;

@@ -1,0 +1,136 @@
+//! The running server of a task: a session with it, and its settings.
+
+use agent_postgres::settings::Settings;
+use agent_postgres::sql;
+use proto::id::TaskId;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::settings_dir::{SettingsDir, blocking};
+use crate::postgres::Psql;
+use crate::runtime::ContainerRuntime;
+use crate::view::View;
+
+/// A server that refuses sessions for longer is reported, and is asked less often.
+const STARTS_WITHIN: Duration = Duration::from_secs(15);
+pub const AGAIN_AFTER: Duration = Duration::from_secs(3);
+const HANG_UP: &str = r#"read -r pid <"$PGDATA/postmaster.pid" && kill -HUP "$pid""#;
+const COMMAND_WITHIN_MS: u64 = 5_000;
+
+#[derive(Debug)]
+pub struct Server {
+    pub runtime: Arc<dyn ContainerRuntime>,
+    views: watch::Receiver<View>,
+    task: TaskId,
+    dir: SettingsDir,
+    session: Option<Psql>,
+    failure: Option<Failure>,
+}
+
+#[derive(Debug)]
+struct Failure {
+    why: String,
+    since: Instant,
+    last: Instant,
+}
+
+impl Server {
+    pub fn new(
+        runtime: Arc<dyn ContainerRuntime>,
+        views: watch::Receiver<View>,
+        task: TaskId,
+        dir: SettingsDir,
+    ) -> Server {
+        Server { runtime, views, task, dir, session: None, failure: None }
+    }
+
+    /// `None` unless it runs.
+    pub fn container(&self) -> Option<String> {
+        let view = self.views.borrow();
+        let runs = view.pids.as_ref().is_some_and(|pids| pids.contains_key(&self.task));
+        view.containers.get(&self.task).filter(|_| runs).map(|(container, _)| container.clone())
+    }
+
+    /// Another session, for work that must neither hold up nor end the one that reads.
+    pub fn open(&self, is_follower: bool) -> impl Future<Output = Result<Psql, String>> + use<> {
+        let (runtime, container) = (Arc::clone(&self.runtime), self.container());
+        async move {
+            let (access, container) = runtime.access().zip(container).ok_or("the container does not run")?;
+            if is_follower {
+                Psql::open_follower(access, &container).await
+            } else {
+                Psql::open(access, &container).await
+            }
+        }
+    }
+
+    /// Between readings from two sessions there is always a `None`.
+    pub async fn read<T: DeserializeOwned>(&mut self, sql: &str, is_follower: bool) -> Option<T> {
+        if self.session.is_none() && self.container().is_none() {
+            self.failure = None;
+            return None;
+        }
+        if self.failure.as_ref().is_some_and(|f| f.since.elapsed() > STARTS_WITHIN && f.last.elapsed() < AGAIN_AFTER) {
+            return None;
+        }
+        let (session, new) = (self.session.take(), self.open(is_follower));
+        let read = async {
+            let mut psql = match session {
+                Some(psql) => psql,
+                None => new.await?,
+            };
+            psql.json(sql).await.map(|reading| (psql, reading))
+        };
+        match Box::pin(read).await {
+            Ok((psql, reading)) => {
+                (self.session, self.failure) = (Some(psql), None);
+                Some(reading)
+            }
+            Err(why) => {
+                let last = Instant::now();
+                self.failure = Some(Failure { why, since: self.failure.as_ref().map_or(last, |f| f.since), last });
+                None
+            }
+        }
+    }
+
+    /// Why it cannot be read, unless it may just be starting.
+    pub fn problem(&self) -> String {
+        let lasting = self.failure.as_ref().filter(|failure| failure.since.elapsed() > STARTS_WITHIN);
+        lasting.map(|failure| format!("Wherry cannot query the database: {}", failure.why)).unwrap_or_default()
+    }
+
+    /// Has the server read them, if they are new. A container that does not run gets them from `start`.
+    pub async fn configure(&mut self, settings: Settings) -> Result<(), String> {
+        let dir = self.dir.clone();
+        let runs = self.session.is_some() || self.container().is_some();
+        if runs && blocking(move || dir.write(&settings)).await? {
+            self.reload().await;
+        }
+        Ok(())
+    }
+
+    /// The next reading shows whether this has worked.
+    pub async fn reload(&mut self) {
+        if let Some(psql) = &mut self.session
+            && psql.rows(sql::RELOAD).await.is_ok()
+        {
+            return;
+        }
+        // Commits that wait may have taken all connections.
+        self.run(&["sh", "-c", HANG_UP]).await;
+    }
+
+    /// The output of a command in the container, if it succeeds.
+    pub fn run(&self, command: &[&str]) -> impl Future<Output = Option<String>> + use<> {
+        let (runtime, container) = (Arc::clone(&self.runtime), self.container());
+        let command = Vec::from_iter(command.iter().map(|word| (*word).to_owned()));
+        async move {
+            let outcome = runtime.exec(&container?, &command, COMMAND_WITHIN_MS).await.ok()?;
+            (outcome.exit_code == 0).then_some(outcome.output)
+        }
+    }
+}
