@@ -160,7 +160,7 @@ impl ReadinessCheck {
         if self.all_settled(snapshot, now_ms) {
             return Verdict::Done;
         }
-        let lasting = self.lasting(self.troubles(snapshot, now_ms), now_ms);
+        let lasting = self.lasting(snapshot, now_ms);
         if lasting.is_empty() { Verdict::Wait } else { Verdict::Failed(lasting) }
     }
 
@@ -458,10 +458,17 @@ impl ReadinessCheck {
     }
 
     /// Returns the problems that have lasted long enough to count, and forgets those that have cleared.
-    fn lasting(&mut self, troubles: Vec<(TroubleKind, Trouble)>, now_ms: u64) -> Vec<Trouble> {
+    ///
+    /// A crash loop has cleared only once its replica is up. The leader moves a failing replica to another node, where
+    /// its failures are counted from zero, and on quick hosts it does so again before any patience has run out.
+    fn lasting(&mut self, snapshot: &v1::Snapshot, now_ms: u64) -> Vec<Trouble> {
+        let troubles = self.troubles(snapshot, now_ms);
+        let tasks = self.goal.services.keys().flat_map(|name| self.current(snapshot, name));
+        let up: BTreeSet<String> =
+            tasks.filter(|t| self.holds(t, snapshot.at_unix_ms, now_ms)).map(task_name).collect();
         let keys: BTreeSet<(String, TroubleKind)> =
             troubles.iter().map(|(kind, t)| (t.subject.clone(), *kind)).collect();
-        self.troubles_since.retain(|key, _| keys.contains(key));
+        self.troubles_since.retain(|key, _| keys.contains(key) || key.1 == TroubleKind::Crash && !up.contains(&key.0));
         for key in keys {
             self.troubles_since.entry(key).or_insert(now_ms);
         }

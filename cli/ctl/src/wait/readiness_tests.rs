@@ -408,3 +408,20 @@ fn a_port_that_no_node_has_bound_yet_is_waited_for() {
     assert_eq!(assess.assess(&published(0), 0), Verdict::Wait);
     assert_eq!(assess.assess(&published(8080), 0), Verdict::Done);
 }
+
+#[test]
+fn a_crash_loop_that_moves_from_node_to_node_fails() {
+    let with_web = |web: v1::Task| {
+        let services = vec![service("shop/web", "starting", 1, 0), service("shop/db", "running", 1, 1)];
+        shop(services, vec![web, task(100, "shop/db.1", "ready")])
+    };
+    let mut readiness = ReadinessCheck::new(goal(&[("web", 1), ("db", 1)]));
+    let on_each_node_ms = PATIENCE_MS;
+    for id in 0..PATIENCE_CRASH_MS / on_each_node_ms {
+        let now_ms = id * on_each_node_ms;
+        assert_eq!(readiness.assess(&with_web(crashing(id, "shop/web.1", CRASHES)), now_ms), Verdict::Wait);
+        assert_eq!(readiness.assess(&with_web(crashing(id + 1, "shop/web.1", 1)), now_ms + 1), Verdict::Wait);
+    }
+    let troubles = failed(readiness.assess(&with_web(crashing(99, "shop/web.1", CRASHES)), PATIENCE_CRASH_MS));
+    assert_eq!(troubles[0].reason, "crash-looping: exited with code 1, 3 times in a row");
+}
