@@ -4,6 +4,10 @@
 //! Writes are atomic and durable: temporary file, fsync, rename, fsync of the directory. A lock keeps a second agent
 //! out. Files of a newer version are refused, never rewritten. A corrupt file is moved aside and reported as lost.
 //!
+//! # Format
+//! A line `MAGIC VERSION DIGEST` precedes the JSON. If there are `later_fields`, the line goes on with their digest,
+//! their JSON, and `DIGEST` again: the agent of version 0.4.0 reads its third word, and ctl its last.
+//!
 //! # Caveats
 //! Calls block on the disk; async callers use `spawn_blocking`.
 
@@ -19,6 +23,7 @@ use std::path::{Path, PathBuf};
 
 use crate::clock::Clock;
 use crate::engine::Memory;
+use crate::later_fields;
 
 /// File format version.
 const VERSION: u32 = 1;
@@ -214,6 +219,15 @@ impl Ledger {
         }
     }
 
+    /// A number that only a revert of this directory lowers; 0 if it cannot be read.
+    pub fn mark(&self) -> u64 {
+        fs::read_to_string(self.dir.join("mark")).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+    }
+
+    pub fn keep_mark(&self, mark: u64) -> Result<(), LedgerError> {
+        self.replace("mark", format!("{mark}\n").as_bytes())
+    }
+
     /// The server addresses last learned from the cluster.
     pub fn servers(&self) -> Result<Vec<String>, LedgerError> {
         let text = String::from_utf8(self.bytes("servers")?.unwrap_or_default()).unwrap_or_default();
@@ -234,8 +248,11 @@ impl Ledger {
     }
 
     fn save<T: Record>(&self, name: &str, value: &T) -> Result<(), LedgerError> {
-        let body = value.to_json().map_err(|cause| LedgerError::Encode { path: self.dir.join(name), cause })?;
-        let mut bytes = format!("{MAGIC} {VERSION} {}\n", sha256_hex(&body)).into_bytes();
+        let split = value.to_json().and_then(later_fields::split);
+        let (body, later) = split.map_err(|cause| LedgerError::Encode { path: self.dir.join(name), cause })?;
+        let digest = sha256_hex(&body);
+        let later = later.map(|later| format!(" {} {later} {digest}", sha256_hex(later.as_bytes())));
+        let mut bytes = format!("{MAGIC} {VERSION} {digest}{}\n", later.unwrap_or_default()).into_bytes();
         bytes.extend_from_slice(&body);
         self.replace(name, &bytes)
     }
@@ -287,14 +304,20 @@ enum Parsed<T> {
 fn parse<T: Record>(bytes: &[u8]) -> Parsed<T> {
     let Some(end) = bytes.iter().position(|b| *b == b'\n') else { return Parsed::Damaged("missing header".into()) };
     let (head, body) = (String::from_utf8_lossy(&bytes[..end]), &bytes[end + 1..]);
-    let mut words = head.split(' ');
+    let mut words = head.splitn(5, ' ');
     let (magic, version, digest) = (words.next(), words.next().and_then(|v| v.parse::<u32>().ok()), words.next());
     match (magic, version, digest) {
         (Some(MAGIC), Some(version), _) if version > VERSION => Parsed::Newer(version),
-        (Some(MAGIC), Some(_), Some(digest)) if digest == sha256_hex(body) => match T::from_json(body) {
-            Ok(value) => Parsed::Whole(value),
-            Err(cause) => Parsed::Damaged(cause.to_string()),
-        },
+        (Some(MAGIC), Some(_), Some(digest)) if digest == sha256_hex(body) => {
+            let read = match (words.next(), words.next().and_then(|rest| rest.rsplit_once(' '))) {
+                (None, _) => T::from_json(body),
+                (Some(digest), Some((later, _))) if digest == sha256_hex(later.as_bytes()) => {
+                    later_fields::join(body, later).and_then(|whole| T::from_json(&whole))
+                }
+                _ => return Parsed::Damaged("checksum mismatch".into()),
+            };
+            read.map_or_else(|cause| Parsed::Damaged(cause.to_string()), Parsed::Whole)
+        }
         (Some(MAGIC), Some(_), Some(_)) => Parsed::Damaged("checksum mismatch".into()),
         _ => Parsed::Damaged("invalid header".into()),
     }
@@ -330,6 +353,54 @@ mod tests {
         let mode = fs::metadata(dir.path().join("memory.json")).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::metadata(dir.path()).unwrap().permissions().mode() & 0o777, 0o700);
+    }
+
+    #[test]
+    fn later_fields_are_kept_where_an_earlier_version_does_not_look() {
+        use proto::inventory::DataCheck;
+        use proto::spec::Mount;
+        let dir = tempfile::tempdir().unwrap();
+        let ledger = Ledger::open(dir.path()).unwrap();
+        let mut task = crate::engine::world::assignment(17, "web", 1, "app");
+        (task.fingerprints.settings, task.kept_paths) = (u64::MAX, ["/a b".to_owned()].into());
+        task.data_checks = vec![DataCheck { is_reverted: true, ..DataCheck::default() }];
+        let mount = r#"{"source":{"image":{"reference":"app","image_id":"built"}},"target":"/a","read_only":true}"#;
+        std::sync::Arc::make_mut(&mut task.container).mounts.push(serde_json::from_str::<Mount>(mount).unwrap());
+        let mut table = EndpointTable::default();
+        let gateway = std::sync::Arc::make_mut(&mut table.gateway);
+        (gateway.health_port, gateway.middleware_fingerprints) = (80, vec![7]);
+        let mut service = proto::endpoint::ServiceEndpoints::default();
+        service.network.maintenance = "back\nsoon".to_owned();
+        table.services.insert(task.service.clone(), service.into());
+        let set = AssignmentSet {
+            cluster: proto::id::ClusterId(1),
+            epoch: table.epoch,
+            node: NodeId(1),
+            session: proto::id::SessionId(1),
+            revision: table.revision,
+            network: serde_json::from_str(r#"{"subnet":"10.0.0.0","prefix":24,"gateway":"10.0.0.1"}"#).unwrap(),
+            tasks: [(task.task, task)].into(),
+            forwards: Vec::new(),
+            verdicts: Default::default(),
+            remove_volumes: Vec::new(),
+            asked_data: Default::default(),
+            hold_volumes: Default::default(),
+        };
+        ledger.keep_assignments(&set).unwrap();
+        ledger.keep_endpoints(&table).unwrap();
+        assert_eq!(
+            (ledger.assignments().unwrap().whole(), ledger.endpoints().unwrap().whole()),
+            (Some(set), Some(table))
+        );
+        for name in ["assignments.json", "endpoints.json"] {
+            let text = fs::read_to_string(dir.path().join(name)).unwrap();
+            let (head, json) = text.split_once('\n').unwrap();
+            let digest = sha256_hex(json.as_bytes());
+            assert!(head.starts_with(&format!("{MAGIC} 1 {digest} ")) && head.ends_with(&digest), "{head}");
+            for later in ["fingerprints", "kept_paths", "is_reverted", "built", "maintenance"] {
+                assert!(!json.contains(later), "{later} in {json}");
+            }
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(super) fn give(mut successor: UnixStream, plan: Option<&NetworkPlan>, socket
     successor.set_read_timeout(Some(ANSWER_WITHIN))?;
     successor.set_write_timeout(Some(ANSWER_WITHIN))?;
     let names: Vec<&String> = sockets.iter().flat_map(|(name, sockets)| sockets.iter().map(move |_| name)).collect();
-    let header = serde_json::to_vec(&(plan, names))?;
+    let header = serde_json::to_vec(&(plan.map(NetworkPlan::for_successor), names))?;
     successor.write_all(&(header.len() as u64).to_be_bytes())?;
     successor.write_all(&header)?;
     for socket in sockets.values().flatten() {

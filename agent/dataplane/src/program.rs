@@ -330,7 +330,7 @@ impl Dataplane {
         let write = move || {
             let _alone = WRITING.lock();
             let (plan, beside) = (plans.borrow().clone(), path.with_extension("new"));
-            let plan = plan.map(|plan| NetworkPlan { certificates: Default::default(), ..(*plan).clone() });
+            let plan = plan.map(|plan| NetworkPlan { certificates: Default::default(), ..plan.for_successor() });
             std::fs::write(&beside, line(&plan)?).and_then(|()| std::fs::rename(&beside, &path))
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {

@@ -22,7 +22,7 @@ pub fn checks<'a>(assignment: &'a Assignment, volumes: &VolumesByPath) -> Vec<&'
 /// Why the task may not run, if the servers have found that one of its volumes was reverted.
 pub fn reverted(assignment: &Assignment) -> Option<String> {
     let check = assignment.data_checks.iter().find(|check| check.is_reverted)?;
-    Some(format!("{DATA_BLOCKED}{} has older data than it had before", describe(&check.name)))
+    Some(format!("{DATA_BLOCKED}{} may have older data than it had before", describe(&check.name)))
 }
 
 /// `now` must have been taken for the names of the checks.

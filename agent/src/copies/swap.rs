@@ -124,6 +124,7 @@ pub async fn put_in_place(
 }
 
 pub fn exchange(a: &Path, b: &Path) -> io::Result<()> {
+    let _marks = [a, b].map(super::marked_directory::release);
     Ok(renameat_with(CWD, a, CWD, b, RenameFlags::EXCHANGE)?)
 }
 

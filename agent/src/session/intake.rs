@@ -9,12 +9,14 @@ use proto::endpoint::EndpointTable;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::ledger::Ledger;
 
 /// Minimum interval between writes of the endpoint table.
 const TABLE_EVERY: Duration = Duration::from_secs(1);
+/// A revert to a snapshot that is younger than this may go unnoticed.
+const MARK_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub(super) struct Intake {
@@ -25,17 +27,22 @@ pub(super) struct Intake {
     accepted: watch::Sender<Option<Arc<AssignmentSet>>>,
     /// The servers' revision at the last heartbeat. It is not persisted, because it may change every second.
     seen_revision: Arc<AtomicU64>,
+    /// The node's mark, as it is on the disk.
+    mark: Arc<AtomicU64>,
+    echoed: Arc<Notify>,
 }
 
 // === impl Intake ===
 
 impl Intake {
-    pub(super) fn new(accepted: watch::Sender<Option<Arc<AssignmentSet>>>) -> Intake {
+    pub(super) fn new(accepted: watch::Sender<Option<Arc<AssignmentSet>>>, mark: u64) -> Intake {
         Intake {
             set: watch::channel(None).0,
             servers: watch::channel(Vec::new()).0,
             accepted,
             seen_revision: Arc::default(),
+            mark: Arc::new(mark.into()),
+            echoed: Arc::default(),
         }
     }
 
@@ -43,8 +50,13 @@ impl Intake {
         self.seen_revision.load(Ordering::Relaxed)
     }
 
-    pub(super) fn take_revision(&self, revision: u64) {
+    pub(super) fn mark(&self) -> u64 {
+        self.mark.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn take_echo(&self, revision: u64) {
         self.seen_revision.store(revision, Ordering::Relaxed);
+        self.echoed.notify_one();
     }
 
     /// The newest assignment set, whether pending or already persisted.
@@ -64,7 +76,22 @@ impl Intake {
 
     /// Runs the writers. Never returns.
     pub(super) async fn run(self, ledger: Arc<Ledger>, tables: watch::Receiver<Arc<EndpointTable>>) {
-        tokio::join!(self.accept_sets(&ledger), self.keep_servers(&ledger), keep_tables(tables, &ledger));
+        let (sets, servers) = (self.accept_sets(&ledger), self.keep_servers(&ledger));
+        tokio::join!(sets, servers, self.raise_marks(&ledger), keep_tables(tables, &ledger));
+    }
+
+    /// The first echo shows that the leader has judged the mark with which the agent started. The wall clock takes the
+    /// mark past those that a revert has lost.
+    async fn raise_marks(&self, ledger: &Arc<Ledger>) {
+        loop {
+            self.echoed.notified().await;
+            let (ledger, mark) = (Arc::clone(ledger), self.mark().saturating_add(1).max(proto::peer::now_ms()));
+            match tokio::task::spawn_blocking(move || ledger.keep_mark(mark)).await {
+                Ok(Ok(())) => self.mark.store(mark, Ordering::Relaxed),
+                failed => tracing::debug!(?failed, "cannot save the node's mark"),
+            }
+            tokio::time::sleep(MARK_EVERY).await;
+        }
     }
 
     async fn accept_sets(&self, ledger: &Arc<Ledger>) {

@@ -120,7 +120,9 @@ pub struct Session {
 impl Session {
     /// Keeps a session open until `stop`, reconnecting with backoff. Cancels `stop` if this machine is a clone.
     pub async fn run(self, stop: CancellationToken) {
-        let intake = Intake::new(self.accepted.clone());
+        let ledger = Arc::clone(&self.ledger);
+        let mark = tokio::task::spawn_blocking(move || ledger.mark()).await.unwrap_or(0);
+        let intake = Intake::new(self.accepted.clone(), mark);
         tokio::select! {
             () = intake.clone().run(Arc::clone(&self.ledger), self.endpoints.subscribe()) => {}
             () = self.hold_on(&intake, &stop) => {}
@@ -168,7 +170,8 @@ impl Session {
     async fn hold(&mut self, intake: &Intake) -> (SessionError, bool) {
         let (out, outgoing) = mpsc::channel(OUTGOING_MAX);
         let facts = self.facts();
-        let opened = tokio::time::timeout(self.link.welcome_within(), self.open(&facts, &out, outgoing)).await;
+        let (within, mark) = (self.link.welcome_within(), intake.mark());
+        let opened = tokio::time::timeout(within, self.open(&facts, mark, &out, outgoing)).await;
         let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { address: self.link.address() }));
         match opened {
             Ok((incoming, takes_inventory)) => {
@@ -191,6 +194,7 @@ impl Session {
     async fn open(
         &mut self,
         facts: &Facts,
+        mark: u64,
         out: &mpsc::Sender<v1::AgentMessage>,
         outgoing: mpsc::Receiver<v1::AgentMessage>,
     ) -> Result<(Streaming<v1::ServerMessage>, bool), SessionError> {
@@ -200,7 +204,8 @@ impl Session {
         let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
         let claim = Some((&MachineClaim { machine: this_machine(), was_refused: false }).into());
-        let said = v1::AgentHello { claim, hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
+        let (hello, node) = (Some(mine.clone()), Some((&node).into()));
+        let said = v1::AgentHello { claim, hello, node, wants_join_token, mark };
         let connect = |cause: String| SessionError::Connect { address: self.link.address(), cause };
         out.try_send(message(v1::agent_message::Message::Hello(said))).map_err(|e| connect(e.to_string()))?;
         let opened = self.link.client().session(ReceiverStream::new(outgoing)).await;
@@ -436,6 +441,7 @@ impl<'a> Connection<'a> {
             endpoint_revision,
             assignment_revision,
             seen_revision: self.intake.seen_revision(),
+            mark: self.intake.mark(),
         };
         self.send(v1::agent_message::Message::Heartbeat(beat)).await
     }
@@ -520,7 +526,7 @@ impl<'a> Connection<'a> {
                 }
             }
             Some(Message::Heartbeat(echo)) => {
-                self.intake.take_revision(echo.revision);
+                self.intake.take_echo(echo.revision);
                 publish(&self.session.tasks_to_hand_over, echo.tasks_to_hand_over);
             }
             Some(Message::Welcome(_)) | None => {}

@@ -169,8 +169,10 @@ pub enum Command {
     },
     /// Node conditions reported by its agent.
     ReportConditions { node: NodeId, conditions: NodeConditions },
-    /// Records that a node has older assignments than it had confirmed. Since State version 13.
+    /// Records that a node has older assignments, or a lower mark, than it had confirmed. Since State version 13.
     NoteNodeRevert { node: NodeId },
+    /// Keeps a node's mark for later leaders. Since State version 13.
+    NoteNodeMark { node: NodeId, mark: u64 },
     /// Applies a plan computed by `reconcile`.
     ApplyPlan { plan: Plan },
     /// Stores the cluster's CA, which the leader generates. Accepted only once.
@@ -382,9 +384,14 @@ impl Command {
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { sizes, .. }, .. } if !sizes.is_empty() => {
                 POOLS
             }
-            Command::NoteNodeRevert { .. } => proto_model::compat::versions::REVERTED_NODES,
+            Command::NoteNodeRevert { .. } | Command::NoteNodeMark { .. } => {
+                proto_model::compat::versions::REVERTED_NODES
+            }
             Command::ReportConditions { conditions, .. } if conditions.is_reverted => {
                 proto_model::compat::versions::REVERTED_NODES
+            }
+            Command::ReportConditions { conditions, .. } if !conditions.sync.is_empty() => {
+                proto_model::compat::versions::SYNC_STANDBY
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { change } => change.version(),

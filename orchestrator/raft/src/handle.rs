@@ -76,6 +76,7 @@ pub(super) struct Inner {
     pub(super) holding: AtomicBool,
     pub(super) answers: Answers,
     pub(super) reverted: RevertedLogs,
+    pub(super) last_at_start: u64,
     pub(super) receiver: PeerReceiver,
     pub(super) open: Mutex<Option<OpenResources>>,
 }
@@ -444,6 +445,11 @@ impl RaftHandle {
     }
     pub(super) fn answered(&self) -> &Answers {
         &self.0.answers
+    }
+
+    /// The index of the last entry that this server had on its disk when it started.
+    pub fn last_at_start(&self) -> u64 {
+        self.0.last_at_start
     }
 
     /// The followers that were found, since the last call, to have lost entries that they had acknowledged.

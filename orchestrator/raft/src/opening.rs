@@ -134,6 +134,8 @@ impl RaftHandle {
         let raft = Raft::new(id.0, config, network, store.clone(), machine)
             .await
             .map_err(|e| RaftError::Fatal { cause: fault.cause().unwrap_or_else(|| e.to_string()) })?;
+        let log_state = store.get_log_state().await.map_err(|e| RaftError::Fatal { cause: e.to_string() })?;
+        let last_at_start = log_state.last_log_id.map_or(0, |last| last.index);
         elect_if_alone(&raft, id).await?;
 
         let (leading, leadership) = watch::channel(Leadership::Following { leader: None });
@@ -191,6 +193,7 @@ impl RaftHandle {
             holding: AtomicBool::new(false),
             answers,
             reverted,
+            last_at_start,
             receiver,
             open: Mutex::new(Some(open)),
         })))

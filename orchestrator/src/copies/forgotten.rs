@@ -24,7 +24,11 @@ impl Copier {
 
     /// Compares volumes with their forgotten copies on the node. State records the copies that are newer.
     pub(super) async fn compare_forgotten(&self, node: NodeId) -> Result<(), Status> {
-        for copy in self.forgotten_on(node).await? {
+        self.compare_each(&self.forgotten_on(node).await?).await
+    }
+
+    async fn compare_each(&self, copies: &[Forgotten]) -> Result<(), Status> {
+        for copy in copies {
             let asked = self.state();
             if let Some(group) = copy.group(&asked) {
                 Box::pin(self.compare(&asked, group.volumes(), Some(&copy.mirror))).await?;
@@ -35,15 +39,22 @@ impl Copier {
 
     /// Must precede each sweep of the node.
     pub(super) async fn keep_forgotten(&self, node: NodeId) -> Result<(), Status> {
-        self.compare_forgotten(node).await?;
-        for copy in self.forgotten_on(node).await? {
+        let state = self.state();
+        if state.recovery().is_some_and(|recovery| recovery.has_witnesses()) && !reverted::can_tell(&state, node) {
+            return Err(Status::failed_precondition(
+                "the node cannot list the standby copies that the servers may have forgotten; upgrade its agent",
+            ));
+        }
+        let copies = self.forgotten_on(node).await?;
+        self.compare_each(&copies).await?;
+        for copy in copies {
             let _claim = self.claims.claim(&copy.mirror.name).await;
             self.set_aside_if_forgotten(&copy.mirror).await?;
         }
         Ok(())
     }
 
-    /// The caller has claimed the mirror.
+    /// The caller has claimed the mirror. It is looked up again, since it may have been used or recorded before that.
     pub(super) async fn set_aside_if_forgotten(&self, mirror: &Mirror) -> Result<(), Status> {
         let Some(copy) = self.forgotten_on(mirror.node).await?.into_iter().find(|copy| copy.mirror.is_at(mirror))
         else {

@@ -38,10 +38,24 @@ impl Copier {
                 Err(_) => {}
             }
         }
+        self.compare_marks(asked, volumes, target, &generations).await
+    }
+
+    /// The second half of `compare`, which asks only the volumes' own node.
+    pub(super) async fn compare_marks(
+        &self,
+        asked: &State,
+        volumes: &[Volume],
+        target: Option<&Mirror>,
+        generations: &Generations,
+    ) -> Result<(), Status> {
+        let Some(source) = volumes.first().map(|volume| volume.key.node) else { return Ok(()) };
         let names = volumes.iter().map(|volume| volume.docker_name.clone()).collect();
         let step = Step::LookUp(v1::LookUpStep { mirrors: BTreeMap::new(), volumes: names });
-        let marks = self.ask(source, NO_MIRROR, step).await?.marks;
-        for change in reverted::after_answers(asked, volumes, target, &generations, &marks) {
+        let v1::MirrorResult { mut marks, replaced, .. } = self.ask(source, NO_MIRROR, step).await?;
+        marks.retain(|name, _| !replaced.contains(name));
+        let doubts = reverted::after_replacements(asked, volumes, &replaced);
+        for change in reverted::after_answers(asked, volumes, target, generations, &marks).into_iter().chain(doubts) {
             self.commit(change).await?;
         }
         Ok(())

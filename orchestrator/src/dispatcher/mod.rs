@@ -9,6 +9,7 @@ mod deregistration;
 mod images;
 mod inventory;
 mod lineage;
+mod node_marks;
 mod outgoing;
 mod projections;
 mod session;
@@ -64,6 +65,7 @@ struct Inner {
     /// The endpoint table that each node has confirmed to be in effect.
     loaded: Mutex<BTreeMap<NodeId, Revision>>,
     confirmed_sets: Mutex<ConfirmedSets>,
+    marks: Mutex<node_marks::NodeMarks>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
     load: LoadControl,
     switchboard: Switchboard,
@@ -112,6 +114,7 @@ impl Dispatcher {
                 projections,
                 loaded: Mutex::default(),
                 confirmed_sets: Mutex::default(),
+                marks: Mutex::default(),
                 leases,
                 load,
                 switchboard: artifacts.switchboard().clone(),
@@ -324,6 +327,11 @@ fn mounted(
             Some(name) => (format!("secret/{name}"), None),
             None if task.container.sealed.iter().any(|value| value.digest == *digest) => {
                 (format!("variables/{}", task.service.service), Some(task.id))
+            }
+            None if crate::engine::copies::sync::duty(state, task)
+                .is_some_and(|duty| duty.password.as_ref() == Some(digest)) =>
+            {
+                (format!("replication/{}", task.service.service), None)
             }
             None => return None,
         };

@@ -71,8 +71,13 @@ struct Session {
     news: Arc<Notify>,
     lineage: LineageCheck,
     heartbeats: watch::Sender<u64>,
-    /// The agent began this session with older assignments than it had confirmed.
+    /// The agent began this session with older assignments, or a lower mark, than it had confirmed.
     is_reverted: AtomicBool,
+    /// The hello had a fallen mark, which State does not know yet. A hello that the agent gave up long ago has one too,
+    /// so only a heartbeat proves the revert. Until State has it, the node gets no streams, and so copies no volume.
+    has_fallen_mark: AtomicBool,
+    /// The agent's hello.
+    theirs: Option<v1::Hello>,
 }
 
 /// Reads the hello, registers the node and starts the session.
@@ -92,8 +97,6 @@ pub(super) async fn open(
         ));
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
-    let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);
-    let knows_images = has_feature(hello.hello.as_ref(), proto::hello::IMAGES);
     let takes_changes = has_feature(hello.hello.as_ref(), ENDPOINT_CHANGES);
     let version = dispatcher.state.borrow().version();
     let offers = [
@@ -103,23 +106,17 @@ pub(super) async fn open(
     let said = super::claims::said(hello.claim.clone())?;
     let address = hello.node.as_ref().and_then(|node| node.addresses.first()?.parse().ok());
     let awaited = offers.into_iter().find(|(needed, offered)| *offered && version < *needed);
-    let theirs = hello.hello.clone();
+    let (theirs, mark) = (hello.hello.clone(), hello.mark);
     leading::begin(&dispatcher.raft).await.map_err(|error| Status::unavailable(error.message()))?;
     let node = accept_hello(&dispatcher, caller, hello).await?;
     let lineage = LineageCheck::new(&dispatcher.state.borrow(), node, theirs.as_ref());
     let claim = Claim { node, said, address };
     let state = dispatcher.state.borrow().clone();
     dispatcher.confirmed_sets.lock().retain(|node| state.node(node).is_some());
+    let has_fallen_mark = dispatcher.marks.lock().has_fallen(&state, node, mark);
     let (id, Line { fence, news, heartbeats }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
     let (queues, responses) = outgoing::open(welcome(&dispatcher, id, version), fence.clone());
-    dispatcher.switchboard.plug(node, id, queues.messages.clone());
-    if knows_streams {
-        dispatcher.switchboard.knows_streams(node);
-    }
-    if knows_images {
-        dispatcher.switchboard.knows_images(node);
-    }
     if lineage.has_passed() {
         // The receiver is gone only when this server stops.
         let _ = dispatcher.leases.send(LeaseEvent::Heard(node));
@@ -137,7 +134,13 @@ pub(super) async fn open(
         news,
         heartbeats,
         is_reverted: AtomicBool::new(false),
+        has_fallen_mark: AtomicBool::new(has_fallen_mark),
+        theirs,
     });
+    if !has_fallen_mark {
+        session.plug();
+    }
+    tokio::spawn(session.fence.clone().run_until_cancelled_owned(session.clone().record_marks()));
     let record = super::claims::record(session.dispatcher.clone(), claim);
     tokio::spawn(session.fence.clone().run_until_cancelled_owned(record));
     if wants_token {
@@ -206,6 +209,32 @@ fn unavailable(error: &ProposeError) -> Status {
 // === impl Session ===
 
 impl Session {
+    fn plug(&self) {
+        let switchboard = &self.dispatcher.switchboard;
+        switchboard.plug(self.node, self.id, self.queues.messages.clone());
+        if has_feature(self.theirs.as_ref(), proto::hello::STREAMS) {
+            switchboard.knows_streams(self.node);
+        }
+        if has_feature(self.theirs.as_ref(), proto::hello::IMAGES) {
+            switchboard.knows_images(self.node);
+        }
+    }
+
+    async fn record_marks(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(super::node_marks::RECORD_EVERY).await;
+            self.record_mark();
+        }
+    }
+
+    /// A failure only leaves later leaders with less evidence.
+    fn record_mark(&self) {
+        let state = self.dispatcher.state.borrow().clone();
+        let Some(command) = self.dispatcher.marks.lock().record(&state, self.node) else { return };
+        let raft = self.dispatcher.raft.clone();
+        tokio::spawn(async move { raft.propose(None, command).await });
+    }
+
     /// False once the agent is gone.
     async fn send(&self, message: ToAgent) -> bool {
         self.queues.messages.send(v1::ServerMessage { message: Some(message) }).await.is_ok()
@@ -358,6 +387,7 @@ impl Session {
         if self.dispatcher.end_session(self.node, self.id) {
             tracing::info!(node = %self.node, session = self.id.0, "agent disconnected");
             self.dispatcher.loaded().remove(&self.node);
+            self.record_mark();
             // The grace is for an agent that restarts while its containers run on.
             let state = self.dispatcher.state.borrow().clone();
             if !state.is_node_revoked(self.node) && !state.is_node_shutting_down(self.node) {
@@ -367,15 +397,25 @@ impl Session {
     }
 
     /// `lineage` holds the assignments back until the first heartbeat, which therefore names the set on the disk.
-    async fn check_for_revert(&self, has: Revision) {
-        let (node, sent) = (self.node, self.delivery().set_revision());
-        let is_reverted = self.dispatcher.confirmed_sets.lock().hear(node, self.id, has, sent);
-        if is_reverted {
+    /// The agent raises its mark only after an echo, so the proof outlasts a session that ends here.
+    async fn check_for_revert(&self, beat: &v1::Heartbeat) -> Result<(), &'static str> {
+        let (node, has, sent) = (self.node, Revision(beat.assignment_revision), self.delivery().set_revision());
+        let has_older_set = self.dispatcher.confirmed_sets.lock().hear(node, self.id, has, sent);
+        let has_fallen_mark = self.has_fallen_mark.swap(false, Ordering::Relaxed);
+        if has_older_set || has_fallen_mark {
             tracing::warn!(%node, "the node has started from an earlier copy of its directory; check its volumes");
-            // If this fails, the session's next conditions make the event.
-            let _ = self.dispatcher.raft.propose(None, Command::NoteNodeRevert { node }).await;
+            // Without a fallen mark, the session's next conditions make the event if this fails.
+            let noted = self.dispatcher.raft.propose(None, Command::NoteNodeRevert { node }).await;
             self.is_reverted.store(true, Ordering::Relaxed);
+            if has_fallen_mark {
+                noted.map_err(|_| "cannot save in the cluster state that the node was reverted")?;
+                if self.dispatcher.is_current(node, self.id) {
+                    self.plug();
+                }
+            }
         }
+        self.dispatcher.marks.lock().hear(node, beat.mark);
+        Ok(())
     }
 
     /// Handles one message; an error ends the session.
@@ -384,7 +424,7 @@ impl Session {
             FromAgent::Hello(_) => return Err("the agent sent a second `hello` message"),
             FromAgent::Heartbeat(beat) => {
                 self.heartbeats.send_modify(|count| *count += 1);
-                self.check_for_revert(Revision(beat.assignment_revision)).await;
+                self.check_for_revert(&beat).await?;
                 self.lineage.take(&self.dispatcher.raft, &self.dispatcher.state, &beat).await?;
                 let _ = self.dispatcher.leases.send(LeaseEvent::Heard(self.node));
                 self.dispatcher.clocks.hear(self.node, beat.at_unix_ms);
@@ -530,6 +570,7 @@ impl Session {
         conditions.is_reverted |= self.is_reverted.load(Ordering::Relaxed);
         conditions.is_reverted &= state.version() >= proto::compat::versions::REVERTED_NODES;
         conditions.unlisted_tasks.clear();
+        crate::engine::copies::sync::admit_reports(&state, self.node, &mut conditions.sync);
         crate::engine::admission::registrations::withhold_excess(&state, self.node, &mut conditions);
         let is_known = is_repeated && state.node(self.node).is_some_and(|node| node.conditions == conditions);
         drop(state);

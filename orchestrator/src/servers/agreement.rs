@@ -1,8 +1,8 @@
 //! Servers compare hashes of their States. One that a majority contradicts, or that a restore has replaced, fences
 //! itself: it stops, and does not start again with these data.
 //!
-//! Any difference is logged, counted in the metrics, and recorded as an event by the leader. So is a follower whose
-//! log was reverted, apart from the metrics. Nothing else enters the log.
+//! Any difference is logged, counted in the metrics, and recorded as an event by the leader. The same
+//! calls feed `reverts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,10 +12,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use proto::id::ServerId;
 use proto::sync::Mutex;
-use proto::v1::StateHashes;
 use proto::v1::servers_client::ServersClient;
+use proto::v1::{LogExtent, StateHashes};
 use tokio_util::sync::CancellationToken;
 
+use super::reverts::Reverts;
 use crate::engine::{Command, STATE_VERSION, State};
 use crate::raft::disk;
 use crate::raft::{Checkpoints, Peer, Peers, RaftHandle};
@@ -76,7 +77,7 @@ impl Agreement {
     }
 
     pub(super) fn own(&self) -> StateHashes {
-        StateHashes { scheme: scheme(), hashes: self.hashes().own.clone() }
+        StateHashes { scheme: scheme(), hashes: self.hashes().own.clone(), log: None }
     }
 
     pub(super) fn learn(&self, from: ServerId, theirs: StateHashes) {
@@ -102,7 +103,7 @@ impl Agreement {
     }
 
     async fn until_fenced(&self, raft: &RaftHandle, peers: &Peers) -> String {
-        let (mut seen, mut alarms) = (None, Alarms::default());
+        let (mut seen, mut alarms, mut reverts) = (None, Alarms::default(), Reverts::default());
         loop {
             tokio::time::sleep(EVERY).await;
             let metrics = raft.metrics();
@@ -113,16 +114,18 @@ impl Agreement {
             for (index, state) in periodic.into_iter().chain(idle).filter(|_| !others.is_empty()) {
                 self.hash(index, state).await;
             }
-            if join_all(others.iter().map(|peer| self.exchange(peers, peer))).await.contains(&Err(Replaced)) {
+            let logs = join_all(others.iter().map(|peer| self.exchange(peers, peer))).await;
+            if logs.contains(&Err(Replaced)) {
                 return "the cluster was restored without this server".to_owned();
             }
+            logs.into_iter().flatten().flatten().for_each(|log| reverts.hear(log));
             self.hashes().others.retain(|id, _| others.iter().any(|peer| peer.id == *id));
             if let Some(index) = self.hashes().outvoted_at(&metrics.voters) {
                 return format!("its state differs from the state on most servers after log entry {index}");
             }
             let mismatches = self.hashes().mismatches();
             alarms.raise(raft, mismatches).await;
-            record_reverts(raft).await;
+            reverts.record(raft).await;
         }
     }
 
@@ -139,26 +142,17 @@ impl Agreement {
     }
 
     /// A server that is away, or too old to know the call, is left out.
-    async fn exchange(&self, peers: &Peers, peer: &Peer) -> Result<(), Replaced> {
-        let Ok(mut client) = peers.calls(&peer.address).map(ServersClient::new) else { return Ok(()) };
+    async fn exchange(&self, peers: &Peers, peer: &Peer) -> Result<Option<LogExtent>, Replaced> {
+        let Ok(mut client) = peers.calls(&peer.address).map(ServersClient::new) else { return Ok(None) };
         match tokio::time::timeout(ANSWER_WITHIN, client.exchange_state_hashes(self.own())).await {
-            Ok(Ok(theirs)) => self.learn(peer.id, theirs.into_inner()),
-            Ok(Err(status)) if status.metadata().contains_key(proto::SERVER_REPLACED) => return Err(Replaced),
-            Ok(Err(_)) | Err(_) => {}
+            Ok(Ok(theirs)) => {
+                let log = theirs.get_ref().log.filter(|log| log.server == peer.id.0);
+                self.learn(peer.id, theirs.into_inner());
+                Ok(log)
+            }
+            Ok(Err(status)) if status.metadata().contains_key(proto::SERVER_REPLACED) => Err(Replaced),
+            Ok(Err(_)) | Err(_) => Ok(None),
         }
-        Ok(())
-    }
-}
-
-/// If this server has stopped leading, the revert is only in its log file.
-async fn record_reverts(raft: &RaftHandle) {
-    for id in raft.take_reverted() {
-        let is_recorded = raft.propose(None, Command::NoteServerRevert { id }).await.is_ok();
-        tracing::warn!(
-            server = %id, is_recorded,
-            "another server has lost changes that it had stored, and gets them again. Unless its host was restored \
-             from a snapshot, check its disk"
-        );
     }
 }
 
@@ -222,7 +216,8 @@ mod tests {
     #[test]
     fn hashes_of_another_release_are_ignored() {
         let agreement = Agreement::default();
-        agreement.learn(ServerId(1), StateHashes { scheme: "other".to_owned(), hashes: [(7, "b".to_owned())].into() });
+        let hashes = [(7, "b".to_owned())].into();
+        agreement.learn(ServerId(1), StateHashes { scheme: "other".to_owned(), hashes, log: None });
         assert!(agreement.hashes().others.is_empty());
     }
 }

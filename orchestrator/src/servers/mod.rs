@@ -5,6 +5,7 @@
 
 mod agreement;
 mod announce;
+mod reverts;
 pub mod whereabouts;
 
 use proto::id::ServerId;
@@ -108,7 +109,8 @@ impl Servers for ServersService {
         if let Caller::Server(from) = CallContext::of(request.extensions())?.caller() {
             self.agreement.learn(*from, request.into_inner());
         }
-        Ok(Response::new(self.agreement.own()))
+        let log = Some(reverts::own_log(&self.raft, self.whereabouts.instance()));
+        Ok(Response::new(v1::StateHashes { log, ..self.agreement.own() }))
     }
 
     async fn fetch_sealing_key(

@@ -1,6 +1,7 @@
-//! A follower that starts from an older copy of its directory is named, and no other server is.
+//! A server that starts from an older copy of its directory is named, and no other server is.
 
 use std::fs;
+use std::time::Duration;
 
 use proto::v1;
 use tests::council::Council;
@@ -22,7 +23,7 @@ async fn write(council: &Council, through: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_went_back_is_named_once_and_one_that_was_away_is_not() {
+async fn a_follower_that_was_reverted_is_named_once_and_one_that_was_away_is_not() {
     let mut council = Council::of(3).await;
     until("all know that three vote", async || (0..3).all(|at| council.metrics(at).voters.len() == 3).then_some(()))
         .await;
@@ -52,5 +53,28 @@ async fn a_follower_that_went_back_is_named_once_and_one_that_was_away_is_not() 
     let events = reverts(&council, leader).await;
     let is_of_follower = |event: &v1::Event| event.subject == format!("server/{}", council.id(follower));
     assert!(events.len() == 1 && events.iter().all(is_of_follower), "{events:?}");
+    council.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_was_reverted_is_named_by_its_successor() {
+    let mut council = Council::of(3).await;
+    until("all know that three vote", async || (0..3).all(|at| council.metrics(at).voters.len() == 3).then_some(()))
+        .await;
+    let former = council.leader().await;
+    let snapshot = council.copy(former);
+    write(&council, former).await;
+    write(&council, former).await;
+    // Servers ask each other every three seconds, and nothing shows when they have.
+    tokio::time::sleep(Duration::from_secs(7)).await;
+
+    council.stop(former).await;
+    let other = council.running()[0];
+    write(&council, other).await;
+    fs::remove_dir_all(council.home(former)).expect("it is removed");
+    fs::rename(council.home(snapshot), council.home(former)).expect("it is put back");
+    council.start(former).await;
+    let event = until("it is named", async || reverts(&council, other).await.pop()).await;
+    assert_eq!(event.subject, format!("server/{}", council.id(former)));
     council.shutdown().await;
 }

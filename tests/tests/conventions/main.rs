@@ -15,6 +15,7 @@ mod layout;
 mod manual;
 mod merge_tests;
 mod mutants;
+mod saved_fields;
 mod source;
 mod tree;
 

@@ -65,6 +65,15 @@ pub struct Interface {
 }
 
 impl NetworkPlan {
+    /// For a successor, which may be of version 0.4.0: without a field that it refuses, and that no data plane reads.
+    pub(crate) fn for_successor(&self) -> NetworkPlan {
+        let mut plan = self.clone();
+        if !plan.table.gateway.middleware_fingerprints.is_empty() {
+            Arc::make_mut(&mut Arc::make_mut(&mut plan.table).gateway).middleware_fingerprints.clear();
+        }
+        plan
+    }
+
     /// The plan of a node that has nothing but its subnet.
     pub fn empty(network: NodeNetwork) -> NetworkPlan {
         NetworkPlan {

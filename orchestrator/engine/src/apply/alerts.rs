@@ -188,6 +188,10 @@ pub(super) fn count_failure(state: &mut State, before: &Task, task: &Task) {
     if state.version < ALERTS || !(has_failed || lost_child) {
         return;
     }
+    // The agent stops the containers of a reverted volume.
+    if state.tying_volumes(task).iter().any(|volume| volume.is_reverted) {
+        return;
+    }
     let (now, key) = (state.clock, (task.service.clone(), task.slot));
     let since = (state.version >= OUTAGES).then(|| outages::failures(state, task, now).map_or(now, |(first, _)| first));
     let failures = &mut state.alerts.failures;

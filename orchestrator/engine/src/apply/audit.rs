@@ -264,6 +264,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::ReportStatuses { .. }
         | Command::ReportConditions { .. }
         | Command::NoteNodeRevert { .. }
+        | Command::NoteNodeMark { .. }
         | Command::ReportInventory { .. }
         | Command::SettleImage { .. }
         | Command::ChangeArtifact { .. }

@@ -18,10 +18,17 @@ const REVERTED: &str = "the node's agent has started from an earlier copy of its
 pub(super) fn note_revert(state: &mut State, id: NodeId) -> Outcome {
     let Some(known) = state.nodes.get(&id) else { return Outcome::Rejected(Rejection::NoNode(id)) };
     let mut node = (**known).clone();
-    node.conditions.is_reverted = true;
+    (node.conditions.is_reverted, node.mark) = (true, 0);
     state.record(EventSubject::cluster(&node.info.hostname), EventKind::NodeReverted, REVERTED.to_owned());
     state.nodes.insert(id, Arc::new(node));
+    super::volume::doubt_all_on(state, id);
     done(state, true)
+}
+
+pub(super) fn note_mark(state: &mut State, id: NodeId, mark: u64) -> Outcome {
+    let Some(node) = state.nodes.get_mut(&id) else { return Outcome::Rejected(Rejection::NoNode(id)) };
+    let changed = std::mem::replace(&mut Arc::make_mut(node).mark, mark) != mark;
+    done(state, changed)
 }
 
 /// Stores a node's conditions, and records an event when a problem appears or clears.
@@ -71,6 +78,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     }
     if conditions.is_reverted && !known.conditions.is_reverted {
         state.record(subject.clone(), EventKind::NodeReverted, REVERTED.to_owned());
+        super::volume::doubt_all_on(state, id);
     }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
         state.record(subject.clone(), EventKind::NetworkRepaired, conditions.network_repair.clone());
@@ -110,6 +118,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
         }
     }
     state.nodes.insert(id, Arc::new(node));
+    super::volume::sync::follow_reports(state, id);
     done(state, true)
 }
 

@@ -29,6 +29,7 @@ mod event_tests;
 mod export_tests;
 mod exports;
 mod failover;
+mod follower;
 mod gateway;
 #[cfg(test)]
 mod host_path_tests;
@@ -243,7 +244,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::ChangePreview { parent, change } => preview::change(state, parent, change),
         Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),
-        Command::ChangeCopies { change } => volume::change_copies(state, change),
+        Command::ChangeCopies { change } => volume::change_copies(state, change, follower::create),
         // Unreachable: handled before the version check above.
         Command::RaiseVersion { .. } => done(state, false),
         Command::RegisterNode { info } => node::register(state, info),
@@ -256,6 +257,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         }
         Command::SettleImage { task, id, digest } => image::settle(state, *task, id, digest),
         Command::NoteNodeRevert { node } => conditions::note_revert(state, *node),
+        Command::NoteNodeMark { node, mark } => conditions::note_mark(state, *node, *mark),
         Command::ReportConditions { node, conditions } => {
             let outcome = conditions::report(state, *node, conditions);
             recovery::lineage::follow_orphans(state, *node);

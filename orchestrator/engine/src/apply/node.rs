@@ -67,6 +67,7 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         withdrawn_at: None,
         machine: None,
         claimants: Vec::new(),
+        mark: 0,
     };
     state.record(EventSubject::cluster(&info.hostname), EventKind::NodeRegistered, format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));

@@ -32,7 +32,9 @@ pub fn groups(state: &State, kind: CopyKind) -> Vec<Group> {
             }
             _ => continue,
         };
-        alike.entry((&volume.key.project, volume.key.node, backup)).or_default().push(volume);
+        // A follower keeps one volume.
+        let own = (kind == CopyKind::Standby && state.wants_sync(volume)).then_some(&volume.docker_name);
+        alike.entry((&volume.key.project, volume.key.node, backup, own)).or_default().push(volume);
     }
     alike.into_iter().flat_map(|((project, ..), volumes)| connected(state, project, &volumes)).collect()
 }
@@ -176,7 +178,8 @@ impl Group {
                 }
                 () if state.is_missing(volume) => "is missing",
                 () if volume.is_reverted => &format!(
-                    "has older data than it had before; `{}` shows how to choose its data",
+                    "{} older data than it had before; `{}` shows how to choose its data",
+                    if volume.is_in_doubt { "may have" } else { "has" },
                     command!("ctl why {}", volume.key.project)
                 ),
                 () if volume.is_new => "has not been created yet",

@@ -10,7 +10,8 @@
 //! a copy that is made meanwhile raises no false alarm.
 //!
 //! # Caveats
-//! Nothing is noticed if no copy was begun since the snapshot, nor for a volume without copies.
+//! Nothing is noticed if no copy was begun since the snapshot, nor for a volume without copies. Files that are put back
+//! leave the mark as it is. They raise a *doubt* if the volume's directory was replaced, or if its node was reverted.
 
 use proto_model::compat::versions::REVERTED_NODES;
 use proto_model::id::NodeId;
@@ -44,7 +45,7 @@ pub fn questions(state: &State) -> Vec<Vec<Volume>> {
 
 fn is_watched(state: &State, volume: &Volume) -> bool {
     let is_there = volume.is_live() && volume.is_own() && !volume.is_new && !state.is_missing(volume);
-    is_there && !volume.is_reverted && can_tell(state, volume.key.node)
+    is_there && (!volume.is_reverted || volume.is_in_doubt) && can_tell(state, volume.key.node)
 }
 
 /// The mirrors to ask about, by node. `target` is the one that a pass is about to overwrite.
@@ -75,13 +76,16 @@ pub fn after_answers(
         };
         let unasked = volume.standby.present_mirror().filter(|mirror| held(mirror).is_none()).cloned();
         let copies = recorded.into_iter().chain(target).filter_map(held).chain(unasked);
-        let newer = copies.filter(|copy| copy.generation.0 > mark).max_by_key(|copy| copy.generation);
+        // A follower has kept writing to its copy.
+        let is_newer = |copy: &Mirror| copy.generation.0 > mark || super::sync::is_followers_mirror(volume, copy);
+        let newer = copies.filter(is_newer).max_by_key(|copy| copy.generation);
         // An agent without marks may have made the copies that State knows, and all copies of a volume without a mark.
         // A copy from before the content was replaced is of other data.
         let known = recorded.map_or(Revision(0), |known| known.generation).max(volume.content_id().created);
         // But the first mark may have been set in a history that the servers have lost too.
         let is_lost = |at| lineage::is_lost(asked, asked.revision(), at) || lineage::is_after_backup(asked, at);
-        let is_proof = |copy: &Mirror| copy.generation > known && (mark > 0 || is_lost(copy.generation));
+        let is_proof =
+            |copy: &Mirror| copy.generation > known.max(Revision(mark)) && (mark > 0 || is_lost(copy.generation));
         let is_witnessed = !volume.standby.is_newer && newer.as_ref().is_some_and(is_proof);
         if mark < volume.mark || is_witnessed {
             return Some(CopyChange::Reverted { set, newer });
@@ -89,6 +93,14 @@ pub fn after_answers(
         (mark > volume.mark).then(|| CopyChange::Marked { set, marks: [(volume.docker_name.clone(), mark)].into() })
     };
     volumes.iter().filter(|volume| is_watched(asked, volume)).filter_map(judge).collect()
+}
+
+/// The doubts about volumes whose directories were `replaced`. The marks of those count for nothing until the next copy
+/// has raised them, so State has none once an operator has chosen the data, and nobody is asked twice.
+pub fn after_replacements(asked: &State, volumes: &[Volume], replaced: &[String]) -> Vec<CopyChange> {
+    let is_news = |volume: &&Volume| volume.mark > 0 && !volume.is_reverted && is_watched(asked, volume);
+    let doubted = volumes.iter().filter(|volume| replaced.contains(&volume.docker_name)).filter(is_news);
+    doubted.map(|volume| CopyChange::Doubted { set: Group::of_one(volume).set() }).collect()
 }
 
 /// A standby copy that must be set aside before the group gets another, with all volumes that it holds.

@@ -7,6 +7,13 @@ use crate::model::Volume;
 use crate::state::State;
 
 pub fn cause(state: &State, volume: &Volume) -> String {
+    if volume.is_in_doubt {
+        return format!(
+            "volume {} may have older data than it had before, because files on {} were put back or replaced",
+            volume.key.title(),
+            state.node_name(volume.key.node)
+        );
+    }
     format!(
         "volume {} has older data than it had before, as if {} was restored from a snapshot",
         volume.key.title(),
@@ -30,10 +37,17 @@ fn choices_once_adopted(state: &State, volume: &Volume) -> String {
     let title = volume.key.title();
     let keep = command!("ctl volume use {} --node {}", title, state.node_name(volume.key.node));
     let newer = volume.standby.present_mirror().filter(|mirror| state.node(mirror.node).is_some());
+    let is = if volume.is_in_doubt { "may be" } else { "is" };
     match newer.filter(|_| volume.standby.is_newer) {
         Some(mirror) if let Err(why) = promotion::of(state, volume) => format!(
-            "the standby copy on {} is newer, but {why}. Fix that first, and then switch to the copy with `{}`. To \
+            "the standby copy on {} {is} newer, but {why}. Fix that first, and then switch to the copy with `{}`. To \
              keep the older data, run `{keep}`. Either way, the other data is kept",
+            state.node_name(mirror.node),
+            command!("ctl volume promote {}", title)
+        ),
+        Some(mirror) if volume.is_in_doubt => format!(
+            "to switch to the standby copy on {}, run `{}`. If the volume has the data that you want, run `{keep}`. \
+             Either way, the other data is kept",
             state.node_name(mirror.node),
             command!("ctl volume promote {}", title)
         ),
@@ -54,7 +68,7 @@ fn choices_once_adopted(state: &State, volume: &Volume) -> String {
 
 /// Precedes the question whether to promote, if the standby copy is newer. State may not know the copy's age.
 pub fn promotion_note(state: &State, volume: &Volume) -> Option<String> {
-    let mirror = volume.standby.mirror().filter(|_| volume.standby.is_newer)?;
+    let mirror = volume.standby.mirror().filter(|_| volume.standby.is_newer && !volume.is_in_doubt)?;
     Some(format!(
         "the standby copy on {} is newer than volume {}, which was reverted. If you switch to it, only what was \
          written after that copy was taken will be missing. The reverted volume on {} is not deleted",

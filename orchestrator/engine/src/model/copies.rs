@@ -194,10 +194,25 @@ pub enum CopyChange {
         set: VolumeSet,
         newer: Option<Mirror>,
     },
+    /// Their directories were replaced from outside, perhaps with older data.
+    Doubted {
+        set: VolumeSet,
+    },
     /// Their newer standby copy has become the volumes `previous` on its node. There are none if the copy is lost.
     StandbySetAside {
         set: VolumeSet,
         previous: Vec<String>,
+    },
+    /// About the write-ahead log of the set's one volume. It is ignored if the content has been replaced since.
+    Wal {
+        set: VolumeSet,
+        change: super::wal::WalChange,
+    },
+    /// A step for the one volume of the set. It is refused unless `round` is still that of its record.
+    Sync {
+        set: VolumeSet,
+        round: u64,
+        step: super::sync::SyncStep,
     },
     /// A standby copy that State had forgotten has become the volumes `previous` on `node`.
     ForgottenSetAside {
@@ -221,7 +236,7 @@ pub enum SwitchCause {
 impl CopyChange {
     /// Whether it only records the outcome of comparing marks.
     pub fn is_comparison(&self) -> bool {
-        matches!(self, CopyChange::Marked { .. } | CopyChange::Reverted { .. })
+        matches!(self, CopyChange::Marked { .. } | CopyChange::Reverted { .. } | CopyChange::Doubted { .. })
     }
 
     /// The oldest version of State that has this change.
@@ -233,11 +248,14 @@ impl CopyChange {
             | CopyChange::Replace { .. }
             | CopyChange::KeepContent { .. }
             | CopyChange::StandbyReported { .. } => CONTENTS,
+            CopyChange::Wal { .. } => proto_model::compat::versions::WAL_ARCHIVE,
             CopyChange::ConfirmContent { .. } | CopyChange::RestoredFrom { .. } => OWN_SNAPSHOTS,
             CopyChange::Marked { .. }
             | CopyChange::Reverted { .. }
+            | CopyChange::Doubted { .. }
             | CopyChange::StandbySetAside { .. }
             | CopyChange::ForgottenSetAside { .. } => REVERTED_NODES,
+            CopyChange::Sync { .. } => proto_model::compat::versions::SYNC_STANDBY,
             CopyChange::PutTarget { target, .. } if target.state_schedule.iter().any(Cron::has_last_day) => LAST_DAY,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,

@@ -69,6 +69,9 @@ pub struct Node {
     /// Other machines that have asked to, the most recent last. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub claimants: Vec<Claimant>,
+    /// A mark that its agent has synced, so a lower one shows a revert; 0 if none is known. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mark: u64,
 }
 
 /// A machine that has a node's data directory, and is not the node's machine.

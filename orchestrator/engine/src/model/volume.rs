@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use super::copies::{CopyKind, CopyLog};
 use super::is_default;
+use super::sync::{Follower, SyncPhase, SyncRecord};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -105,6 +106,9 @@ pub struct Volume {
     pub backups: Box<CopyLog>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub restore_tests: Box<CopyLog>,
+    /// Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wal: Box<super::wal::WalLog>,
     /// Of a volume with backups: its data was restored, or is older than this record. So it has not started empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_inherited_data: bool,
@@ -124,6 +128,12 @@ pub struct Volume {
     /// Its node has older data than it had, and no operator has chosen how to go on. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_reverted: bool,
+    /// With `is_reverted`: its mark proves nothing, but its files may have been put back. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_doubt: bool,
+    /// Set while it is to have a follower, and until its database has been released. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sync: Option<Box<SyncRecord>>,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,
@@ -136,6 +146,14 @@ impl Volume {
             CopyKind::Backup => &self.backups,
             CopyKind::RestoreTest => &self.restore_tests,
         }
+    }
+
+    pub fn sync_phase(&self) -> SyncPhase {
+        self.sync.as_ref().map_or(SyncPhase::Alone, |record| record.phase)
+    }
+
+    pub fn follower(&self) -> Option<&Follower> {
+        self.sync.as_ref()?.follower.as_ref()
     }
 
     /// Identifies what it holds. Writes and moves do not change that.

@@ -1,12 +1,14 @@
 //! The conditions of jobs, standby copies and backups.
 
 use proto_model::command;
+use proto_model::states::AlertKind;
 use proto_model::states::AlertKind::{
-    BackupFailed, JobFailed, JobOverdue, RestoreTestFailed, StandbyStale, VolumeReverted,
+    BackupFailed, JobFailed, JobOverdue, RestoreTestFailed, StandbyStale, VolumeReverted, WalGap, WalLate,
 };
 use proto_model::states::Severity::{Critical, Warning};
 
 use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, Words};
+use crate::sync_standby::{self, SyncTrouble};
 use crate::{copies, job};
 use orchestrator_engine::copies::{promotion, reverted_words};
 use orchestrator_engine::model::Volume;
@@ -36,8 +38,9 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     for volume in state.volumes().filter(|volume| volume.is_reverted && volume.is_live()) {
         let (title, project) = (volume.key.title(), &volume.key.project);
         let services = if state.is_paused() { "still run on the older data" } else { "wait for your choice" };
+        let was = if volume.is_in_doubt { "may have been" } else { "was" };
         let words = Words {
-            summary: format!("volume {title} was reverted, and its services {services}"),
+            summary: format!("volume {title} {was} reverted, and its services {services}"),
             cause: reverted_words::cause(state, volume),
             next: reverted_words::choices(state, volume),
             command: command!("ctl volume list -p {}", project).into(),
@@ -46,6 +49,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         found.insert(key, Condition::new((VolumeReverted, Critical, AT_ONCE), title, Some(project), words));
     }
     for volume in state.volumes().filter(|volume| state.copy_policy(volume).is_some() && !volume.is_reverted) {
+        of_follower(state, volume, found);
         for kind in CopyKind::ALL {
             found.extend(
                 of_volume(state, volume, kind, moment)
@@ -53,6 +57,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             );
         }
     }
+    state.volumes().filter(|volume| !volume.is_reverted).for_each(|volume| of_wal(state, volume, moment, found));
     for (name, target) in state.backup_targets() {
         let Some(cause) = copies::of_state(name, target, moment.wall).and_then(|status| status.problem) else {
             continue;
@@ -69,6 +74,19 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     }
 }
 
+fn of_follower(state: &State, volume: &Volume, found: &mut Conditions) {
+    // A lost volume has the alert that it waits for its copy.
+    let Some(view) = sync_standby::view(state, volume).filter(|_| !state.is_volume_lost(volume)) else { return };
+    let (title, project) = (volume.key.title(), &volume.key.project);
+    for SyncTrouble { kind, delay_ms, summary, cause, next } in view.troubles {
+        let Some(delay_ms) = delay_ms else { continue };
+        let severity = if kind == AlertKind::CommitsWaiting { Critical } else { Warning };
+        let words = Words { summary, cause, next, command: command!("ctl volume list -p {}", project).into() };
+        let condition = Condition::new((kind, severity, delay_ms), title.clone(), Some(project), words);
+        found.insert(format!("{kind}/{title}"), condition);
+    }
+}
+
 fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) -> Option<Condition> {
     let (title, project) = (volume.key.title(), &volume.key.project);
     let status = copies::status(state, volume, kind, moment.wall)?;
@@ -79,6 +97,7 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
             format!("volume {title} is waiting for its standby copy to be promoted"),
             copies::way_out(state, volume, moment.wall)?,
         ),
+        CopyKind::Standby if status.in_sync.is_some() => return None,
         // One failed attempt is no reason to wake anybody while the copy is young enough.
         CopyKind::Standby if status.is_recent => return None,
         CopyKind::Standby => (
@@ -108,4 +127,20 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
     };
     let words = Words { summary, cause, next, command: command!("ctl volume list -p {}", project).into() };
     Some(Condition::new(grade, title, Some(project), words))
+}
+
+fn of_wal(state: &State, volume: &Volume, moment: &Moment, found: &mut Conditions) {
+    let Some(status) = crate::wal::status(state, volume) else { return };
+    let (title, age) = (volume.key.title(), status.age(moment.wall));
+    let late = "the cluster keeps trying, and no gap results unless the database deletes its log first";
+    let gap = "the times in the gap cannot be restored, and a backup is taken automatically so that later ones can";
+    for (kind, cause, what, next) in
+        [(WalLate, status.late, "is not being shipped", late), (WalGap, status.gap, "has a gap", gap)]
+    {
+        let Some(cause) = cause else { continue };
+        let (summary, next) = (format!("the write-ahead log of volume {title} {what}"), format!("{age}; {next}"));
+        let words = Words { summary, cause, next, command: command!("ctl backup list {}", title).into() };
+        let condition = Condition::new((kind, Warning, AT_ONCE), title.clone(), Some(&volume.key.project), words);
+        found.insert(format!("{kind}/{title}"), condition);
+    }
 }

@@ -36,6 +36,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("note-server-clone-13", Command::NoteServerClone { id: ServerId(2), address: "10.0.0.9:7421".to_owned() }),
         ("note-server-revert-13", Command::NoteServerRevert { id: ServerId(2) }),
         ("note-node-revert-13", Command::NoteNodeRevert { node }),
+        ("note-node-mark-13", Command::NoteNodeMark { node, mark: 70 }),
         ("adopt-10", Command::Recover { step: RecoveryStep::Adopt { force: true } }),
         ("change-volume-10", Command::ChangeVolume { volume, action: VolumeAction::MoveTo(NodeId(2)) }),
         ("plan-failover-10", Command::ApplyPlan { plan: Plan { changes, ..Plan::default() } }),

@@ -66,9 +66,9 @@ pub enum Fault {
     /// An agent is killed, and the files of its log archive lose their second half.
     ArchiveDamage,
     /// A node's directory goes back to a copy whose list of tasks lacks a container.
-    NodeRollback,
+    NodeRevert,
     /// A follower's disk goes back to an earlier copy.
-    ServerRollback,
+    ServerRevert,
     /// A copy of a node's directory starts on another host.
     NodeClone,
     /// A copy of a server's disk starts at another address.
@@ -109,15 +109,15 @@ pub const FAULTS: [Fault; 34] = [
     PreviewCut,
     NameServerKill,
     ArchiveDamage,
-    NodeRollback,
-    ServerRollback,
+    NodeRevert,
+    ServerRevert,
     NodeClone,
     ServerClone,
     NodeClockJump,
 ];
 
 /// Those of `snapshots`.
-pub const OF_SNAPSHOTS: [Fault; 6] = [NodeRollback, ServerRollback, NodeClone, ServerClone, ClockJump, NodeClockJump];
+pub const OF_SNAPSHOTS: [Fault; 6] = [NodeRevert, ServerRevert, NodeClone, ServerClone, ClockJump, NodeClockJump];
 
 /// Those that need the project of `deploys`.
 pub const OF_DEPLOYS: [Fault; 6] = [BuilderKill, RolloutCut, ForgeOutage, PreviewCut, NameServerKill, ArchiveDamage];
@@ -132,17 +132,17 @@ impl Fault {
     }
 
     pub fn ends_a_process(self) -> bool {
-        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | OutOfMemory | Replacement | ServerRollback)
-            || matches!(self, AgentKill | Shutdown | NameServerKill | ArchiveDamage | NodeRollback | NodeClockJump)
+        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | OutOfMemory | Replacement | ServerRevert)
+            || matches!(self, AgentKill | Shutdown | NameServerKill | ArchiveDamage | NodeRevert | NodeClockJump)
     }
 
     /// Raft promises nothing if a disk lies or goes back while another server fails. `PowerCut` and `Replacement` leave no server to
     /// strike, and the faults of deployments that are listed here choose their victim themselves.
     /// An agent with a clock that is a year off cannot open a new session, so it must not lose its server. The remedy
-    /// of `NodeRollback` needs a leader.
+    /// of `NodeRevert` needs a leader.
     pub fn allows_overlap(self) -> bool {
-        !matches!(self, LyingDisk | ServerRollback | PowerCut | Replacement | NodeClockJump)
-            && !matches!(self, BuilderKill | RolloutCut | PreviewCut | NodeRollback)
+        !matches!(self, LyingDisk | ServerRevert | PowerCut | Replacement | NodeClockJump)
+            && !matches!(self, BuilderKill | RolloutCut | PreviewCut | NodeRevert)
     }
 }
 
@@ -192,9 +192,9 @@ pub async fn inject(world: &mut World, fault: Fault, at: usize, mortal: &[usize]
         }
         ClockJump => return Remedy::SetClock(snapshots::jump_server_clock(lab, at, seed).await),
         NodeClockJump => return Remedy::SetClock(snapshots::jump_node_clock(world, at, seed).await),
-        NodeRollback => return Remedy::DeleteLaterProject(at, snapshots::roll_node_back(world, at).await),
+        NodeRevert => return Remedy::DeleteLaterProject(at, snapshots::roll_node_back(world, at).await),
         NodeClone => return Remedy::RemoveClone(Box::new(snapshots::clone_node(world, at).await)),
-        ServerRollback => {
+        ServerRevert => {
             snapshots::roll_server_back(lab, at).await;
             return Remedy::None;
         }

@@ -11,6 +11,7 @@ use tests::docker::amount;
 use tests::sim::rng::Rng;
 
 use crate::chaos::clients::{Clients, Registers};
+use crate::chaos::database::Database;
 use crate::chaos::faults::{FAULTS, Fault, OF_DEPLOYS, OF_SNAPSHOTS, OVERLAPPING, Remedy, heal, inject};
 use crate::chaos::world::{ALL, CONTAINERS, World};
 use crate::chaos::{resources, snapshots};
@@ -49,7 +50,7 @@ fn plan(first: Fault, leader: usize, mortal: &[usize], rng: &mut Rng) -> Vec<(Fa
     for fault in [first].into_iter().chain(second) {
         let fits = |at: &usize| match fault {
             _ if plan.iter().any(|(_, struck)| struck == at) || fault.ends_a_process() && !mortal.contains(at) => false,
-            Fault::LyingDisk | Fault::ServerRollback => *at != leader,
+            Fault::LyingDisk | Fault::ServerRevert => *at != leader,
             // The lab's servers join through the first.
             Fault::Replacement => *at != 0,
             _ => true,
@@ -148,6 +149,7 @@ async fn run(chosen: &[Fault], path: &str) {
         snapshots::give_servers_clocks(&mut world.lab).await;
         world.until_whole().await;
     }
+    let database = (amount("WHERRY_DATABASE", 0) > 0).then(|| Database::start(&world));
     let (registers, mut samples) = (Arc::default(), Vec::new());
     while rounds.len() < amount("WHERRY_ROUNDS", chosen.len() as u64) as usize
         || sum(&rounds, "writes") + sum(&rounds, "reads") < amount("WHERRY_OPERATIONS", 0)
@@ -156,7 +158,10 @@ async fn run(chosen: &[Fault], path: &str) {
         // After one turn the first server and agent are never ended, so that a leak has time to show.
         let mortal = if samples.len() < TURN { &ALL[..] } else { &ALL[1..] };
         let fault = fault_of(chosen, seed, rounds.len());
+        let writers = database.as_ref().map(|database| database.writers(&world));
         let mut round = play(&mut world, &registers, fault, seed, rounds.len(), mortal).await;
+        database.iter().for_each(|database| database.check(&world));
+        drop(writers);
         samples.push(resources::usage(&world));
         round["usage"] = json!(samples.last());
         journal.write_all(format!("{round}\n").as_bytes()).expect("writes");

@@ -21,7 +21,7 @@ use crate::networking::networks;
 use crate::networking::routes::Obstacles;
 use crate::placement::slot_set::slot_of;
 use crate::state::State;
-use proto_model::compat::versions::ROUTE_CLASHES;
+use proto_model::compat::versions::{LINEAGE, ROUTE_CLASHES};
 
 pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
     let spec = ServiceSpec {
@@ -87,12 +87,12 @@ pub(super) fn follow_tasks(state: &mut State, before: &State, key: &ServiceKey, 
 }
 
 fn is_settled(state: &State, service: &Service) -> bool {
-    let Some((recovery, after)) = state.recovery().and_then(|it| Some((it, it.settled_after()?))) else { return false };
-    // The end of an update also changes a service, but only what somebody has decided overrules a witness.
+    let Some(after) = state.recovery().and_then(|recovery| recovery.settled_after()) else { return false };
+    // An adoption or the end of an update also changes a service, but only what somebody has decided overrules a node.
     let is_decided = state.project(&service.key.project).is_some_and(|project| {
         project.modified > after && project.releases.last().is_some_and(|release| release.origin != Origin::Adopted)
     });
-    service.modified > after && (!recovery.has_witnesses() || is_decided || !service.is_active())
+    service.modified > after && (state.version < LINEAGE || is_decided || !service.is_active())
 }
 
 fn wanted<'a>(state: &'a State, key: &'a ServiceKey) -> Vec<&'a Task> {

@@ -269,7 +269,8 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     let directory_id = found.map_or(0, Found::id_with_files);
     update(state, key, |volume| {
         (volume.abandoned, volume.is_primary, volume.is_new) = (false, true, is_new);
-        (volume.labelled, volume.directory_id, volume.is_reverted) = (labelled, directory_id, false);
+        (volume.labelled, volume.directory_id) = (labelled, directory_id);
+        (volume.is_reverted, volume.is_in_doubt) = (false, false);
     });
     let which = if empty { "an empty" } else { "the" };
     let message = format!("{which} {} on {} is used from now on", describe(name), state.node_name(key.node));
@@ -296,8 +297,10 @@ pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) -> Volum
         is_new: false,
         labelled: false,
         standby: Box::default(),
+        sync: None,
         mark: 0,
         is_reverted: false,
+        is_in_doubt: false,
         ..source
     });
     state.record(key, EventKind::VolumeMoved, format!("to {}", state.node_name(node)));

@@ -9,9 +9,10 @@ use super::actions::{check, move_to};
 use super::edit::{replace_content, retry_blocked, update};
 use super::records::follow_manifest;
 use super::reverted;
+use super::sync::CreateFollower;
 use crate::apply::{backup_targets, completions, done};
 use crate::command::VolumeAction;
-use crate::copies::standby;
+use crate::copies::{standby, sync};
 use crate::model::copies::{
     CopyChange, CopyFailure, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
 };
@@ -25,14 +26,14 @@ const LOCK_MS: u64 = 10_000;
 
 type CopyOutcome = Result<GoodCopy, String>;
 
-pub(in crate::apply) fn change(state: &mut State, change: &CopyChange) -> Outcome {
-    match make(state, change) {
+pub(in crate::apply) fn change(state: &mut State, change: &CopyChange, create: CreateFollower) -> Outcome {
+    match make(state, change, create) {
         Ok(()) => done(state, true),
         Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
     }
 }
 
-fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
+fn make(state: &mut State, change: &CopyChange, create: CreateFollower) -> Result<(), String> {
     let now = state.clock;
     match change {
         CopyChange::PutTarget { name, target, replace } => backup_targets::put(state, name, target, *replace)?,
@@ -42,6 +43,9 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
             for volume in records(state, set)? {
                 // A late outcome must not make the cluster forget the copy that it protects.
                 if *kind == CopyKind::Standby && outcome.is_ok() && volume.standby.is_newer {
+                    continue;
+                }
+                if *kind == CopyKind::Standby && !super::sync::follow_pass(state, &volume, outcome) {
                     continue;
                 }
                 announce(state, (&volume.key).into(), *kind, volume.copy_log(*kind), outcome, warnings);
@@ -106,6 +110,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         }
         CopyChange::RestoredFrom { set, snapshot } => unreplaced(state, set)?
             .for_each(|volume| update(state, &volume.key, |volume| volume.restored_from.clone_from(snapshot))),
+        CopyChange::Wal { set, change } => unreplaced(state, set)?.for_each(|v| super::wal::change(state, &v, change)),
         CopyChange::Marked { set, marks } => {
             for volume in unreplaced(state, set)? {
                 let mark = marks.get(&volume.docker_name).copied().unwrap_or_default();
@@ -115,6 +120,11 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Reverted { set, newer } => {
             unreplaced(state, set)?.for_each(|volume| reverted::note(state, &volume.key, newer.as_ref()));
         }
+        CopyChange::Doubted { set } => unreplaced(state, set)?.for_each(|volume| reverted::doubt(state, &volume.key)),
+        CopyChange::Sync { set, round, step } => match &records(state, set)?[..] {
+            [volume] => super::sync::make(state, volume, *round, step, create)?,
+            _ => return Err("a follower keeps one volume".to_owned()),
+        },
         CopyChange::StandbySetAside { set, previous } => reverted::set_aside(state, &records(state, set)?, previous),
         CopyChange::ForgottenSetAside { node, project, previous } => {
             reverted::name_forgotten(state, *node, project.as_ref(), previous);
@@ -236,6 +246,9 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
             state.node_name(set.node)
         ));
     }
+    if cause == SwitchCause::Move && !volumes.iter().all(|volume| sync::may_switch(volume, to)) {
+        return Err("the follower's copy is not used, because its promotion was given up".to_owned());
+    }
     if to.node != set.node {
         check_each(&volumes, |volume| check(state, volume, VolumeAction::MoveTo(to.node)))?;
     }
@@ -256,6 +269,10 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
                 update(state, &volume.key, |volume| volume.has_inherited_data |= is_reported);
                 state.record(&volume.key, EventKind::VolumeRestored, format!("on {host}"));
             }
+            SwitchCause::Move if sync::is_followers_mirror(&volume, to) && state.is_volume_lost(&volume) => {
+                let message = format!("the follower's copy on {host}, which was in sync, is used from now on");
+                state.record(&volume.key, EventKind::VolumePromoted, message);
+            }
             SwitchCause::Move => {}
         }
         if volume.standby.mirror().is_some_and(|used| used.is_at(to)) {
@@ -267,7 +284,7 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
             let labelled = state.found(to.node, &volume.docker_name).is_some_and(|found| found.labelled);
             update(state, &volume.key, |volume| {
                 (volume.locked_until, volume.is_new, volume.labelled) = (None, false, labelled);
-                volume.is_reverted = false;
+                (volume.is_reverted, volume.is_in_doubt) = (false, false);
             });
             retry_blocked(state, to.node, &volume.docker_name);
         } else {

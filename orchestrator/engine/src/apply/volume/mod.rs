@@ -14,6 +14,8 @@ mod inventory;
 mod migration;
 mod records;
 mod reverted;
+pub(super) mod sync;
+mod wal;
 
 pub(super) use actions::{change, end_lock};
 pub(super) use copies::change as change_copies;
@@ -25,3 +27,4 @@ pub(super) use records::{
     before_new_services, follow_manifest, follow_task, forget_paths, forget_stale_primaries, record_adopted,
     retry_removals,
 };
+pub(super) use reverted::doubt_all_on;

@@ -6,15 +6,42 @@ use std::sync::Arc;
 
 use super::edit::update;
 use crate::copies::reverted_words::{cause, choices};
-use crate::model::copies::{CopyLog, CopyPlace, GoodCopy, Mirror};
+use crate::model::copies::{CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror};
 use crate::model::{EventKind, EventSubject, Volume, VolumeKey};
 use crate::state::State;
 
 pub(super) fn note(state: &mut State, key: &VolumeKey, newer: Option<&Mirror>) {
-    let Some(volume) = state.volume(key).filter(|volume| volume.is_live() && !volume.is_reverted).cloned() else {
+    hold(state, key, newer, false);
+}
+
+/// The volume waits as a reverted one does, and its standby copy is kept as if it were newer.
+pub(super) fn doubt(state: &mut State, key: &VolumeKey) {
+    let copied = state.volume(key).filter(|volume| !volume.is_outdated(CopyKind::Standby));
+    let standby = copied.and_then(|volume| volume.standby.present_mirror().cloned());
+    hold(state, key, standby.as_ref(), true);
+}
+
+/// For a node that was reverted. Whoever put its files back may have left the marks as they were, and the next copy
+/// would then overwrite the only newer data. Backups overwrite nothing.
+pub(in crate::apply) fn doubt_all_on(state: &mut State, node: NodeId) {
+    super::sync::doubt(state, "the follower's host was reverted", |follower| follower.node == node);
+    let is_at_risk = |volume: &&Arc<Volume>| {
+        let has_copy = volume.standby.present_mirror().is_some() && !volume.is_outdated(CopyKind::Standby);
+        volume.key.node == node && has_copy && !volume.standby.is_used_up && !state.is_missing(volume)
+    };
+    for key in Vec::from_iter(state.volumes().filter(is_at_risk).map(|volume| volume.key.clone())) {
+        doubt(state, &key);
+    }
+}
+
+fn hold(state: &mut State, key: &VolumeKey, newer: Option<&Mirror>, is_in_doubt: bool) {
+    let is_news = |volume: &Volume| !volume.is_reverted || volume.is_in_doubt && !is_in_doubt;
+    let Some(volume) = state.volume(key).filter(|volume| volume.is_live() && is_news(volume)).cloned() else {
         return;
     };
-    update(state, key, |volume| volume.is_reverted = true);
+    update(state, key, |volume| (volume.is_reverted, volume.is_in_doubt) = (true, is_in_doubt));
+    // Its containers have exited with the host, and are about to be stopped.
+    crate::apply::alerts::forget_failures_on(state, key.node);
     if let Some(newer) = newer.filter(|mirror| mirror.node != key.node) {
         let shares = |other: &Volume| other.standby.mirror().is_some_and(|own| volume.standby.mirror() == Some(own));
         let here = state.volumes_in(&key.project).filter(|other| other.key.node == key.node);

@@ -73,9 +73,10 @@ fn a_newer_standby_copy_is_kept_and_can_be_promoted() {
     assert!(why.contains("`ctl volume promote p/a`") && why.contains("`ctl volume use p/a --node pi-2`"), "{why}");
     until_says(first, "ctl get alerts -o json", "volume-reverted");
     until_says(first, "ctl events", "volume-reverted");
-    until_says(first, "ctl doctor", "has older data");
+    until_says(first, "ctl doctor", "older data than it had before");
     until_says(first, "ctl why p", "ctl volume promote");
-    first.ok("ctl volume promote p/a --yes");
+    let said = first.ok("ctl volume promote p/a --yes 2>&1");
+    assert!(!said.contains("crashing") && !first.ok("ctl why p/db").contains("crashing"), "{said}");
     assert_eq!(first.ok(&format!("cat {ROW}")), "new");
     assert_eq!(cluster.hosts[1].ok(&format!("cat {ROW}")), "old");
     write_row(&cluster, 0, "later");
@@ -98,6 +99,76 @@ fn the_older_data_can_be_kept_when_only_docker_went_back() {
     assert_eq!(first.ok("cat data/volumes/p_a.previous-standby-*/_data/row"), "new");
     write_row(&cluster, 1, "later");
     assert_eq!(volume(first)["state"], "in-use");
+}
+
+#[test]
+fn a_replaced_data_directory_holds_the_standby_copy_and_is_asked_about_once() {
+    let mut cluster = with_database(1);
+    cluster.hosts[1].ok(SAVE_VOLUME);
+    write_row(&cluster, 1, "new");
+    let saved = cluster.hosts[1].engine.beside().join("saved/_data");
+    cluster.hosts[1].engine.while_off(|data| {
+        std::fs::remove_dir_all(data.join("volumes/p_a/_data")).expect("nothing writes there");
+        let copied = std::process::Command::new("cp").arg("-a").args([saved, data.join("volumes/p_a")]).status();
+        assert!(copied.expect("cp starts").success());
+    });
+
+    let (why, first) = (until_waiting(&cluster, 1), &cluster.hosts[0]);
+    assert!(why.contains("may have older data") && why.contains("`ctl volume use p/a --node pi-2`"), "{why}");
+    first.ok("ctl volume use p/a --node pi-2 --yes");
+    until_says(first, "cat data/volumes/p_a.previous-standby-*/_data/row", "new");
+    write_row(&cluster, 1, "later");
+    // Wherry's own replacement is no reason.
+    first.ok("ctl volume backup p/a saved.tar --yes && ctl volume restore p/a saved.tar --yes");
+    for row in ["after", "last"] {
+        write_row(&cluster, 1, row);
+    }
+    assert_eq!(first.ok("ctl events -o json | grep -o '\"volume-reverted\"' | wc -l"), "1");
+}
+
+/// Restarts the programs of the second host, and waits until the leader has the mark that its agent then saves.
+fn raise_node_mark(cluster: &Cluster) {
+    let mark = || cluster.hosts[1].sh("cat w/agent/mark").out;
+    let before = mark();
+    cluster.hosts[1].power_off();
+    cluster.power_on(1).expect(0);
+    eventually("the mark has risen", || mark() != before);
+    // Nothing shows the next heartbeat.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+}
+
+#[test]
+fn files_that_are_put_back_with_the_agents_directory_hold_the_standby_copy() {
+    let mut cluster = with_database(1);
+    let snapshot = cluster.hosts[1].snapshot(Scope::Wherry);
+    raise_node_mark(&cluster);
+    write_row(&cluster, 1, "new");
+    cluster.hosts[1].put_back(&snapshot);
+    cluster.hosts[1].ok(&format!("echo old >{ROW}"));
+    cluster.power_on(1).expect(0);
+
+    let (why, first) = (until_waiting(&cluster, 1), &cluster.hosts[0]);
+    assert!(why.contains("may have older data") && why.contains("`ctl volume promote p/a`"), "{why}");
+    first.ok("ctl volume promote p/a --yes");
+    assert_eq!(first.ok(&format!("cat {ROW}")), "new");
+}
+
+#[test]
+fn a_node_without_tasks_is_named_by_a_later_leader_and_a_power_cut_is_not() {
+    let mut cluster = Cluster::of(2, Engines::Mixed);
+    let named = |cluster: &Cluster| cluster.hosts[0].ok("ctl events -o json").matches("\"node-reverted\"").count();
+    raise_node_mark(&cluster);
+    let snapshot = cluster.hosts[1].snapshot(Scope::Wherry);
+    raise_node_mark(&cluster);
+    assert_eq!(named(&cluster), 0);
+    cluster.hosts[1].put_back(&snapshot);
+    eventually("the node is away", || cluster.node_state(1) == "down");
+    cluster.hosts[0].power_off();
+    cluster.power_on(0).expect(0);
+    cluster.power_on(1).expect(0);
+    eventually("it is named", || named(&cluster) > 0);
+    raise_node_mark(&cluster);
+    assert_eq!(named(&cluster), 1);
 }
 
 #[test]

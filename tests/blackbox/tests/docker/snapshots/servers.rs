@@ -1,10 +1,10 @@
-//! The only server goes back to a snapshot. Nothing that was deployed since is removed, and an admin adopts it.
+//! The servers are reverted to a snapshot. Nothing that was deployed since is removed, and an admin adopts it.
 
 use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::dev::{project, service};
 use tests_blackbox::docker::engine_kind::{EngineKind, Engines};
 use tests_blackbox::docker::host::Host;
-use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::docker::quorum::{self, eventually};
 use tests_blackbox::docker::snapshot::Scope;
 
 const ALERT: &str = "state-went-back";
@@ -116,4 +116,80 @@ fn on_a_single_host_the_newer_containers_are_the_proof() {
     host.ok("ctl cluster adopt --yes");
     host.apply(&app("shop"));
     assert!(host.running_containers().contains(before.trim()) && !is_alerted(&host));
+}
+
+/// The third server is off meanwhile. Its node is the witness, and it follows the others although it knew more.
+#[test]
+fn two_of_three_servers_are_reverted_and_the_third_host_proves_it() {
+    let mut cluster = quorum::start_servers(Cluster::wired(3, Engines::Mixed));
+    let snapshots = [0, 1].map(|at| cluster.hosts[at].snapshot(Scope::Wherry));
+    cluster.hosts[0].apply(&on("h2", "blog", 1, ""));
+    let before = cluster.hosts[2].running_containers();
+    cluster.hosts.iter().for_each(Host::power_off);
+    for (host, snapshot) in cluster.hosts.iter_mut().zip(&snapshots) {
+        host.put_back(snapshot);
+    }
+    std::thread::scope(|scope| {
+        let cluster = &cluster;
+        for at in [0, 1] {
+            scope.spawn(move || cluster.power_on(at).expect(0));
+        }
+    });
+    let server = &cluster.hosts[0];
+    eventually("the majority takes changes", || server.sh("ctl node label h0 k=1").exit == 0);
+    // Its server may be fenced, for which the command fails.
+    cluster.power_on(2);
+
+    eventually("it is named", || is_alerted(server));
+    server.ok("ctl cluster adopt --yes");
+    eventually("the adopted task is managed", || version(server, "blog") == "1");
+    assert_eq!(cluster.hosts[2].running_containers(), before);
+    quorum::until_whole(&cluster);
+    assert_eq!(version(&cluster.hosts[2], "blog"), "1");
+}
+
+#[test]
+fn a_node_that_joined_after_the_snapshot_keeps_its_containers_and_is_adopted_after_a_new_join() {
+    let mut cluster = Cluster::wired(2, Engines::Mixed);
+    cluster.start(0);
+    eventually("the first node is ready", || cluster.node_state(0) == "ready");
+    let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
+    cluster.start(1);
+    cluster.hosts[0].apply(&on("pi-2", "blog", 1, ""));
+    let before = cluster.hosts[1].running_containers();
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.power_on(0).expect(0);
+
+    let [server, late] = &cluster.hosts[..] else { unreachable!() };
+    eventually("the node says what to do", || late.sh("wherry doctor --local --dir w").out.contains("token"));
+    assert_eq!((server.get("nodes").len(), late.running_containers()), (1, before.clone()));
+    server.write("w/token", &server.ok("ctl token create agent"));
+    cluster.start(1);
+    eventually("it is named", || is_alerted(server));
+    server.ok("ctl cluster adopt --yes");
+    eventually("the adopted task is managed", || version(server, "blog") == "1");
+    assert_eq!(late.running_containers(), before);
+}
+
+/// The earlier build is today's; `make upgrade-check` names that of 0.4.0 in `WHERRY_WITNESS_PROGRAM`.
+#[test]
+fn an_agent_of_an_earlier_version_is_a_witness() {
+    let mut cluster = Cluster::wired(2, Engines::Mixed);
+    if let Some(earlier) = std::env::var_os("WHERRY_WITNESS_PROGRAM") {
+        cluster.hosts[1].program = earlier.into();
+    }
+    let mut cluster = cluster.started();
+    cluster.hosts[0].apply(&on("pi-2", "db", 1, ""));
+    let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
+    cluster.hosts[0].apply(&on("pi-2", "db", 2, ""));
+    cluster.hosts[0].apply(&on("pi-2", "blog", 1, ""));
+    let before = cluster.hosts[1].running_containers();
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.power_on(0).expect(0);
+
+    let server = &cluster.hosts[0];
+    eventually("it is named", || is_alerted(server));
+    server.ok("ctl cluster adopt --yes");
+    eventually("the adopted tasks are managed", || version(server, "db") == "2" && version(server, "blog") == "1");
+    assert_eq!(cluster.hosts[1].running_containers(), before);
 }

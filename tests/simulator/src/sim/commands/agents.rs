@@ -152,6 +152,7 @@ pub(super) fn odd_report(draw: &Draw<'_>) -> Command {
     match draw.range(0, 6) {
         0 | 1 => Command::report_statuses(node, vec![(task, odd_status(draw))], draw.state.version()),
         2 if draw.range(0, 1) == 0 => Command::NoteNodeRevert { node },
+        3 if draw.range(0, 1) == 0 => Command::NoteNodeMark { node, mark: draw.range(0, 9) },
         2..5 => Command::ReportConditions { node, conditions: odd_conditions(draw) },
         5 => Command::ReportInventory { node, inventory: Box::new(odd_inventory(draw)) },
         _ => {
@@ -247,6 +248,7 @@ fn odd_conditions(draw: &Draw<'_>) -> NodeConditions {
         exports: draw.state.exports().map(|(name, known)| (name.clone(), export(known.settings.since))).collect(),
         registrations: BTreeMap::from_iter(draw.maybe(200, || (draw.task(), registration()))),
         unlisted_tasks: Vec::from_iter(draw.maybe(100, || draw.task())),
+        sync: BTreeMap::new(),
     }
 }
 

@@ -6,6 +6,7 @@ use orchestrator::engine::copies::Group;
 use orchestrator::engine::model::copies::{
     BackupTarget, CopyChange, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
 };
+use orchestrator::engine::model::wal::{Destination, Position, Shipment, WalChange};
 use orchestrator::engine::model::{ArtifactChange, Grantee, VolumeKey};
 use proto::artifact::Manifest;
 use proto::revision::Uid;
@@ -49,12 +50,16 @@ fn volume_key(draw: &Draw<'_>) -> VolumeKey {
     }
 }
 
+/// The choice for the write-ahead log, whose changes are several.
+const WAL: u64 = 50;
+
 pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let has_lost = draw.state.volumes().any(|volume| draw.state.is_volume_lost(volume));
     // Choice 13 is a promotion, and 16 adopts snapshots. Few States accept either.
     let choice = match () {
         () if draw.state.recovery().is_some() && draw.chance(300) => 16,
         () if has_lost && draw.flip() => 13,
+        () if draw.chance(120) => WAL,
         () => draw.range(0, 23),
     };
     draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
@@ -98,11 +103,13 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
             CopyChange::KeepContent { set: VolumeSet { contents: Default::default(), ..set }, announced }
         }
         19 => CopyChange::ConfirmContent { set },
+        WAL => CopyChange::Wal { change: wal_change(draw, name), set },
         20 => CopyChange::RestoredFrom { set, snapshot: draw.hex() },
         21 => {
             let marks = set.volumes.iter().map(|(name, _)| (name.clone(), draw.number(1_000))).collect();
             CopyChange::Marked { set, marks }
         }
+        22 if draw.range(0, 1) == 0 => CopyChange::Doubted { set },
         22 => CopyChange::Reverted { set, newer: draw.maybe(700, || mirror.clone()) },
         23 if draw.is_odd() => CopyChange::ForgottenSetAside {
             node: mirror.node,
@@ -119,6 +126,28 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         _ => {
             let cause = [SwitchCause::Move, SwitchCause::Promotion, SwitchCause::Restore][choice as usize % 3];
             CopyChange::Switch { set, to: mirror, cause, previous: warnings }
+        }
+    }
+}
+
+fn wal_change(draw: &Draw<'_>, target: String) -> WalChange {
+    let chain = draw.word(&["a", "a", "b"]);
+    match draw.range(0, 5) {
+        0 => WalChange::Failed { cause: draw.text() },
+        1 => WalChange::Based { chain },
+        2 => WalChange::Trimmed { problem: draw.maybe(300, || draw.text()), baseless: draw.maybe(500, || chain) },
+        3 => WalChange::Stopped,
+        _ => {
+            let project = draw.state.project(&draw.project()).map(|project| project.uid).unwrap_or_default();
+            let shipment = Shipment {
+                chain,
+                destination: Destination { target, epoch: draw.state.epoch(), project },
+                began: proto::revision::Time(draw.number(10_000_000)),
+                from_lsn: draw.number(1 << 28),
+                end: Position { lsn: draw.number(1 << 28), ..Position::default() },
+                until: proto::revision::Wall(draw.number(10_000_000)),
+            };
+            WalChange::Shipped { shipment, broken: draw.maybe(300, || draw.text()) }
         }
     }
 }

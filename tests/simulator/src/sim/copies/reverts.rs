@@ -95,6 +95,7 @@ impl CopyWorld {
         let snapshot = (self.host(node).docker.copies.clone(), self.disks.marks.clone(), self.contents.clone());
         let old_copy = self.mirrors[&place].clone();
         // From here on, a content stands for the writes too.
+        self.archive.counts_writes = true;
         let mut newer = Contents::new();
         for volume in group.volumes() {
             newer.insert(volume.docker_name.clone(), self.new_content());
