@@ -69,6 +69,7 @@ pub fn assignment(task: u64, service: &str, slot: u32, image: &str) -> Assignmen
         drain_max_ms: 0,
         slot_volumes: BTreeMap::new(),
         kept_paths: Default::default(),
+        sync: None,
         fingerprints: Default::default(),
         ready_within_ms: 120_000,
         fenced: false,

@@ -77,7 +77,12 @@ pub fn report(
         let discovery = table.services.get(&assignment.service);
         let routes = table.gateway.routes.iter().filter(|served| served.service == assignment.service);
         let task = FoundTask {
-            assignment: Assignment { data_checks: Vec::new(), kept_paths: Default::default(), ..assignment.clone() },
+            assignment: Assignment {
+                data_checks: Vec::new(),
+                kept_paths: Default::default(),
+                sync: None,
+                ..assignment.clone()
+            },
             status: statuses.get(&assignment.task).cloned().unwrap_or_default(),
             ingress: forwards.map(|forward| forward.port.clone()).collect(),
             routes: routes.map(|served| served.route.clone()).collect(),

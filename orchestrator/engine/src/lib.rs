@@ -38,6 +38,7 @@ pub mod placement;
 pub mod plan;
 pub mod pools;
 pub mod projection;
+pub mod quota;
 pub mod reason;
 pub mod reconcile;
 pub mod shipping;

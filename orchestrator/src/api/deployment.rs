@@ -8,9 +8,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::engine::admission::{pools, quota};
+use crate::engine::admission::pools;
 use crate::engine::model::Quota;
 use crate::engine::model::{Artifact, Node, ProjectSettings};
+use crate::engine::quota;
 use crate::engine::{POOLS, State};
 
 pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -> v1::GetDeploymentResponse {

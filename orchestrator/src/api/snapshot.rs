@@ -229,6 +229,7 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
             exports: Default::default(),
             registrations: Default::default(),
             unlisted_tasks: Vec::new(),
+            sync: Default::default(),
             ..(&node.conditions).into()
         }),
         tasks: ledger.tasks(id),

@@ -20,7 +20,9 @@ mod schedule;
 mod seed;
 mod snapshot_tags;
 mod switch;
+mod sync;
 mod transfer;
+mod wal;
 
 use proto::chain::shorten;
 use proto::id::{NodeId, ProjectName};

@@ -39,7 +39,8 @@ const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 impl Copier {
     pub async fn run(self, stop: CancellationToken) {
-        leading::in_each_term(&self.raft, stop, || self.lead()).await;
+        leading::in_each_term(&self.raft, stop, || async { _ = tokio::join!(self.lead(), Box::pin(self.lead_sync())) })
+            .await;
     }
 
     async fn lead(&self) {
@@ -101,6 +102,7 @@ impl Copier {
             Work::TestRestore(group, _) => vec![self.claims.try_claim(&restore_test::turn_of(group.project()))?],
             Work::Promote(promotion) => vec![self.claims.try_claim(&promotion.group.mirror_name("promote"))?],
             Work::DropStandby(group) => vec![self.claims.try_claim(&group.mirror_name("drop"))?],
+            Work::Wal(group, what) => vec![self.claims.try_claim(&super::wal::turn_of(group, *what))?],
             Work::SaveState(target) => vec![self.claims.try_claim(&format!("state-{target}"))?],
         };
         Some(Box::pin(async move {
@@ -125,6 +127,7 @@ impl Copier {
             Work::TestRestore(group, target) => {
                 self.test_restore(&group, &target, &Progress::default()).await.map(drop)
             }
+            Work::Wal(group, what) => self.work_on_wal(&group, what).await,
             Work::SaveState(target) => self.save_state(&target, &Progress::default()).await.map(drop),
             Work::DropStandby(group) => self.commit(CopyChange::DropStandby { set: group.set() }).await,
             Work::Promote(found) => {

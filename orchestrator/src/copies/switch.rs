@@ -11,12 +11,15 @@ use tonic::{Code, Status};
 
 use super::progress::Progress;
 use super::{Copier, volume_labels};
-use crate::engine::copies::Group;
 use crate::engine::copies::promotion::Promotion;
+use crate::engine::copies::{Group, sync};
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyKind, Mirror, SwitchCause};
+use crate::engine::model::sync::{SyncPhase, SyncStep};
 use crate::engine::{CONTENTS, State};
 
+/// A node needs a moment to find a new leader.
+const SESSION_AWAITED: Duration = Duration::from_secs(3);
 const PROLONG_EVERY: Duration = Duration::from_secs(2);
 /// How long an operator waits for an agent that has died in an install. Later it finishes that by itself.
 const INSTALL_REPEATED_FOR: Duration = Duration::from_secs(120);
@@ -41,6 +44,11 @@ impl Copier {
         };
         let _own = self.claims.try_claim(&own).ok_or_else(busy)?;
         progress.cancellable(get_images).await?;
+        if let Some(found) = sync::lossless(&self.state(), group).filter(|found| found.mirror.node == to) {
+            let _claim = self.claims.try_claim(&found.mirror.name).ok_or_else(busy)?;
+            progress.say(format!("switching {} over to its follower", group.title()));
+            return Box::pin(self.hand_over(&found, progress)).await;
+        }
         progress.say(format!("copying {} to {} while its services run", group.title(), self.state().node_name(to)));
         let has_standby =
             group.first().standby.mirror().is_some_and(|mirror| mirror.node == to && mirror.name == standby);
@@ -88,8 +96,37 @@ impl Copier {
                 group.title()
             )));
         }
+        if let Some(found) = sync::lossless(&state, group) {
+            return Box::pin(self.hand_over(&found, progress)).await;
+        }
         self.switch(group, same_names(&state, group), SwitchCause::Promotion, progress, async { Ok(mirror.clone()) })
             .await
+    }
+
+    /// Makes the follower's copy the volume, without losing a commit. The caller has claimed the mirror.
+    pub(super) async fn hand_over(&self, found: &Promotion, progress: &Progress) -> Result<(), Status> {
+        let Promotion { group, mirror } = found;
+        self.await_sessions(&[mirror.node]).await;
+        let promoted = Box::pin(async {
+            let now = group.in_state(&self.state());
+            let now = now.filter(|now| now.first().standby.mirror() == Some(mirror));
+            let now = now.ok_or_else(|| Status::failed_precondition("the follower was given up meanwhile"))?;
+            if now.first().sync_phase() != SyncPhase::Promoting {
+                self.commit(sync::change(&now, SyncStep::Promote)).await?;
+            }
+            Ok(mirror.clone())
+        });
+        self.switch(group, same_names(&self.state(), group), SwitchCause::Move, progress, promoted).await
+    }
+
+    pub(super) async fn await_sessions(&self, nodes: &[NodeId]) {
+        let connected = async {
+            while !nodes.iter().all(|node| self.switchboard.has_session(*node)) {
+                sleep(SESSION_AWAITED / 100).await;
+            }
+        };
+        // Without a session, the next step fails and says so.
+        let _ = tokio::time::timeout(SESSION_AWAITED, connected).await;
     }
 
     /// `last_step` runs once the tasks have stopped, and returns the mirror. After a failure they start again.

@@ -13,6 +13,7 @@ use crate::id::{ClusterId, NodeId, ServiceKey, ServiceName, SessionId, Slot, Tas
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
 use crate::needs::Permission;
 use crate::ranges::{Cidr, only_v4};
+use crate::replication::SyncDuty;
 use crate::revision::{Epoch, Revision};
 use crate::spec::{ContainerSpec, ExposedPort, HealthSpec, PortSpec, RestartPolicy, VolumeSpec, is_default};
 
@@ -159,6 +160,9 @@ pub struct Assignment {
     /// Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fingerprints: Fingerprints,
+    /// For a database with a synchronous standby, and for its follower. Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync: Option<SyncDuty>,
 }
 
 impl Assignment {

@@ -38,6 +38,7 @@ pub mod pool;
 pub mod preview;
 pub mod ranges;
 pub mod release_source;
+pub mod replication;
 pub mod restic;
 pub mod revision;
 pub mod roles;

@@ -9,6 +9,7 @@ use crate::export::ExportStatus;
 use crate::id::{NodeId, ServiceKey, TaskId};
 use crate::overlay::WireguardInfo;
 use crate::ranges::Cidr;
+use crate::replication::SyncReport;
 use crate::spec::PortSpec;
 
 /// Feature of an agent: it honours `Desired::Prepare`.
@@ -25,6 +26,10 @@ pub const FEATURE_COPIES: &str = "copies";
 pub const FEATURE_COPY_CHECKS: &str = "copy-checks";
 /// The agent keeps a mark beside each volume that it copies, and reports the marks and the generations of its mirrors.
 pub const FEATURE_MARKS: &str = "volume-marks";
+/// The node can ship and replay the write-ahead log of PostgreSQL.
+pub const FEATURE_WAL: &str = "wal";
+/// Feature of an agent: it carries out `Assignment::sync`.
+pub const FEATURE_SYNC: &str = "sync-postgres";
 /// The host has restic, in a version that the agent can use.
 pub const FEATURE_RESTIC: &str = "restic";
 /// The host has a restic that the agent cannot use, so installing the distribution's package would not help.
@@ -148,6 +153,9 @@ pub struct NodeConditions {
     /// The tasks whose latest registrations the servers have refused. Since State version 12.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlisted_tasks: Vec<TaskId>,
+    /// For each task that has a `SyncDuty`. Since State version 13.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sync: BTreeMap<TaskId, SyncReport>,
 }
 
 impl NodeConditions {

@@ -111,6 +111,7 @@ impl From<&Assignment> for v1::Assignment {
             drain_max_ms: a.drain_max_ms,
             slot_volumes: a.slot_volumes.clone().into_iter().collect(),
             kept_paths: texts(&a.kept_paths),
+            sync: a.sync.as_ref().map(Into::into),
             settings_fingerprint: a.fingerprints.settings,
             variable_fingerprints: a.fingerprints.variables.clone(),
             project_epoch: a.fingerprints.project.epoch.0,
@@ -148,6 +149,7 @@ impl TryFrom<v1::Assignment> for Assignment {
             drain_max_ms: w.drain_max_ms,
             slot_volumes: w.slot_volumes.into_iter().collect(),
             kept_paths: w.kept_paths.into_iter().collect(),
+            sync: w.sync.map(|duty| required("sync", Some(duty))).transpose()?,
             fingerprints: Fingerprints {
                 settings: w.settings_fingerprint,
                 variables: w.variable_fingerprints,

@@ -65,6 +65,7 @@ mod load;
 mod node;
 mod preview;
 mod release_source;
+mod replication;
 mod route;
 mod schedules;
 mod spec;

@@ -44,6 +44,7 @@ mirror!(NodeConditions {
     exports: map,
     registrations: via(registrations_to, registrations_from),
     unlisted_tasks: texts,
+    sync: via(super::replication::reports_to, super::replication::reports_from),
 });
 mirror!(Machine { boot: same, board: same, interfaces: same });
 mirror!(MachineClaim { machine: message, was_refused: same });

@@ -82,6 +82,20 @@ fn set() -> AssignmentSet {
         fenced: true,
         depends_on: ["db".parse().expect("name")].into(),
         kept_paths: ["/data".to_owned()].into(),
+        sync: Some(crate::replication::SyncDuty {
+            role: crate::replication::SyncRole::Follow,
+            volume: "shop_data".to_owned(),
+            target: "/data".to_owned(),
+            archive: true,
+            follower: 7,
+            round: 9,
+            password: Some(crate::id::BlobDigest("ab".repeat(32))),
+            mirror: "sync-7".to_owned(),
+            generation: 8,
+            primary: Some([10, 210, 1, 2].into()),
+            port: 5432,
+            data_directory: "/data/18".to_owned(),
+        }),
         fingerprints: crate::fingerprint::Fingerprints {
             settings: 13,
             variables: vec![14, u64::MAX],
@@ -247,6 +261,18 @@ fn conditions() -> NodeConditions {
         exports: [("loki".to_owned(), crate::spec::samples::export_status())].into(),
         registrations: [(TaskId(8), vec![crate::spec::samples::registration()])].into(),
         unlisted_tasks: vec![TaskId(9)],
+        sync: [(
+            TaskId(8),
+            crate::replication::SyncReport {
+                round: 9,
+                stage: crate::replication::SyncStage::Stalled,
+                port: 5432,
+                data_directory: "/data/18".to_owned(),
+                problem: "no answer".to_owned(),
+                warnings: vec!["fsync is off".to_owned()],
+            },
+        )]
+        .into(),
         closed_ports: vec![crate::node::ClosedPort { task: TaskId(8), port: 80, listening: vec!["81".to_owned()] }],
     }
 }

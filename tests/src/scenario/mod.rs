@@ -1,6 +1,6 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `load`, `requests` and `alerts`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `sync`, `load`, `requests` and `alerts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
 mod alerts;
@@ -12,6 +12,7 @@ mod requests;
 mod schedules;
 mod show;
 mod spec;
+mod sync;
 
 use orchestrator::engine::command::{Command, Stamped};
 use orchestrator::engine::load::Observer;
@@ -190,6 +191,7 @@ impl World {
             ["why", "node", name] => self.why_node(name),
             ["why", "project", name] => self.why_project(name),
             ["events", count] => self.events(parse(count)?),
+            ["sync", rest @ ..] => self.obey_about_sync(rest),
             other => self.obey_about_hosts(other),
         }
     }

@@ -1,10 +1,12 @@
 //! The commands of a script about jobs, standby copies and backups.
 
+use orchestrator::engine::copies::wal::{self, WalWork};
 use orchestrator::engine::copies::{self, Work};
 use orchestrator::engine::git::previews::{seed_nodes, seed_volumes};
 use orchestrator::engine::model::copies::{
     BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause,
 };
+use orchestrator::engine::model::wal::{Position, Shipment, WalChange};
 use orchestrator::engine::{Command, Outcome, jobs};
 use proto::id::BlobDigest;
 use proto::revision::Wall;
@@ -18,12 +20,16 @@ pub(super) fn policy(options: &[&str]) -> Result<CopyPolicy, String> {
     let mut policy = CopyPolicy::default();
     for (option, value) in pairs(options)? {
         match option {
-            "standby" => policy.standby = Some(StandbyPolicy { every_ms: ms(value)?, max_age_ms: None }),
+            "standby" => policy.standby = Some(StandbyPolicy { every_ms: ms(value)?, max_age_ms: None, sync: None }),
             "backup" => {
                 policy.backup =
                     Some(BackupPolicy { schedule: cron(value), target: "far".to_owned(), ..Default::default() })
             }
+            "sync" => {
+                policy.standby.as_mut().ok_or("`sync` follows `standby`")?.sync = Some(proto::spec::SyncKind::Postgres)
+            }
             "keep" => policy.backup.as_mut().ok_or("`keep` follows `backup`")?.keep.last = parse(value)?,
+            "wal" => policy.backup.as_mut().ok_or("`wal` follows `backup`")?.wal_keep_ms = Some(ms(value)?),
             "test" => {
                 let backup = policy.backup.as_mut().ok_or("`test` follows `backup`")?;
                 backup.test = Some(RestoreTest { schedule: cron(value), check: None });
@@ -115,6 +121,11 @@ impl World {
             }
             _ => return Err("no such command".to_owned()),
         }
+        self.show_events_about_copies(seen);
+        Ok(())
+    }
+
+    pub(super) fn show_events_about_copies(&mut self, seen: u64) {
         for (_, event) in self.state.clone().events_after(seen) {
             if ["job-", "standby-", "backup-", "restore-test-", "volume-"]
                 .iter()
@@ -123,11 +134,10 @@ impl World {
                 self.say(format!("{} {}: {}", event.subject, event.kind, event.message));
             }
         }
-        Ok(())
     }
 
     /// The plans are other scripts' subject.
-    fn pass_quietly(&mut self, span: &str, heard: &[&str]) -> Done {
+    pub(super) fn pass_quietly(&mut self, span: &str, heard: &[&str]) -> Done {
         self.tick(span)?;
         for name in heard {
             self.beat_of(name)?;
@@ -139,7 +149,7 @@ impl World {
         Ok(())
     }
 
-    fn start_and_stop_tasks(&mut self) -> Done {
+    pub(super) fn start_and_stop_tasks(&mut self) -> Done {
         let state = self.state.clone();
         let mut due = state.tasks().filter(|t| state.is_node_up(t.node) && !(t.is_wanted() && t.has_container()));
         due.try_for_each(|task| {
@@ -169,12 +179,44 @@ impl World {
                     previous: Vec::new(),
                 });
             }
+            Work::Wal(group, what) => return self.work_on_wal(&group, what, bytes),
             Work::SaveState(_) => return,
         };
         self.say(format!("{} of {}", kind.as_str(), group.title()));
         let copy = |bytes| GoodCopy { place, taken: self.now, taken_at: Wall(self.now.0), bytes, pause_ms: 1 };
         let outcome = bytes.map(copy).ok_or("no space left".to_owned());
+        for volume in group.volumes().iter().filter(|_| kind == CopyKind::Backup && outcome.is_ok()) {
+            if let Some(chain) = wal::chain(&self.state, volume).map(|chain| chain.last.chain.clone()) {
+                let set = copies::Group::of_one(volume).set();
+                self.change_copies(CopyChange::Wal { set, change: WalChange::Based { chain } });
+            }
+        }
         self.change_copies(CopyChange::Copied { set: group.set(), kind, outcome, warnings: Vec::new() });
+    }
+
+    /// Without `bytes` it fails. With 0, the database no longer has the log that was not shipped.
+    fn work_on_wal(&mut self, group: &copies::Group, what: WalWork, bytes: Option<u64>) {
+        let (volume, mut detail) = (group.first(), String::new());
+        let change = match (what, bytes, wal::destination(&self.state, volume)) {
+            (WalWork::Trim, ..) => WalChange::Trimmed { problem: None, baseless: None },
+            (_, None, _) => WalChange::Failed { cause: "no space left".to_owned() },
+            (WalWork::Stop, ..) | (.., None) => WalChange::Stopped,
+            (WalWork::Ship, Some(bytes), Some(destination)) => {
+                let before = wal::chain(&self.state, volume);
+                let broken = (before.is_some() && bytes == 0).then(|| "the slot was lost".to_owned());
+                let lsn = before.map_or(0, |chain| chain.last.end.lsn) + 1;
+                let (chain, from_lsn) = match before.filter(|_| broken.is_none()) {
+                    Some(chain) => (chain.last.chain.clone(), chain.window_lsn),
+                    None => (format!("of-{}s", self.now.0 / 1_000), lsn - 1),
+                };
+                detail = format!(": chain {chain}, from {from_lsn} to {lsn}");
+                let (end, until) = (Position { lsn, ..Default::default() }, Wall(self.now.0));
+                let shipment = Shipment { chain, destination, began: self.now, from_lsn, end, until };
+                WalChange::Shipped { shipment, broken }
+            }
+        };
+        self.say(format!("{what:?} the log of {}{detail}", group.title()).to_lowercase());
+        self.change_copies(CopyChange::Wal { set: group.set(), change });
     }
 
     fn begin_promotion(&mut self, group: &copies::Group) {
@@ -182,7 +224,7 @@ impl World {
         self.change_copies(CopyChange::UseUpStandby { set: group.set() });
     }
 
-    fn change_copies(&mut self, change: CopyChange) {
+    pub(super) fn change_copies(&mut self, change: CopyChange) {
         if let Outcome::Rejected(why) = self.command(Command::ChangeCopies { change: Box::new(change) }) {
             self.say(format!("refused: {why}"));
         }

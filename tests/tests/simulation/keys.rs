@@ -330,6 +330,7 @@ fn assignment(loaded: &Loaded, name: &ServiceName, service: &ServiceSpec) -> Ass
         drain_max_ms: 0,
         slot_volumes: BTreeMap::new(),
         kept_paths: Default::default(),
+        sync: None,
         fingerprints: Default::default(),
         ready_within_ms: 120_000,
         fenced: false,

@@ -11,7 +11,6 @@ pub mod isolation;
 pub mod labels;
 pub mod pools;
 mod preview_shares;
-pub mod quota;
 pub(crate) mod recovered_volumes;
 pub mod registrations;
 mod reserved_ports;

@@ -10,11 +10,12 @@ use proto_model::pool::Pool;
 use proto_model::spec::{BlobKind, ProjectSpec, ServiceSpec, Upload};
 use std::collections::BTreeSet;
 
-use super::{problem, quota};
+use super::problem;
 use crate::model::blob::BLOB_KEPT_MS;
 use crate::model::{Blob, ProjectSettings, Service};
 use crate::outcome::FieldProblem;
 use crate::placement::filter::Bytes;
+use crate::quota;
 use crate::state::{POOLS, State};
 
 /// What a blob counts besides its content, so that tiny ones are bounded too.

@@ -30,6 +30,10 @@ pub(super) fn note(
             let text = format!("the node now runs on other hardware, at {here}; it was at {there}");
             state.record(subject, EventKind::NodeMachineChanged, text);
         }
+        // Its disk may have gone back while it was off.
+        if node.machine.as_ref().map(|old| old.boot) != machine.as_ref().map(|new| new.boot) {
+            super::volume::sync::doubt(state, "the follower's host was restarted", |follower| follower.node == id);
+        }
         node.machine = machine;
     } else {
         let was_clone = earlier.as_ref().is_some_and(|earlier| earlier.is_clone);

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use super::refusal::{self, refused};
 use super::{done, release};
-use crate::admission::{pools, quota};
+use crate::admission::pools;
 use crate::jobs::{ONE_OFFS_MAX, has_too_many_one_offs};
 use crate::model::service::whole_hash;
 use crate::model::{EventKind, Lifecycle, RunOptions, Service, Volume};
 use crate::networking::networks::has_named_network;
 use crate::outcome::{Outcome, Rejection};
+use crate::quota;
 use crate::state::{ISOLATION, State};
 use proto_model::compat::versions::EXPORTS;
 

@@ -81,7 +81,7 @@ fn make(state: &mut State, planned: &Planned) -> Result<(), Refused> {
 }
 
 /// Creates a task. With `succeeds`, it is only prepared until that task has stopped.
-fn create_task(
+pub(super) fn create_task(
     state: &mut State,
     key: &ServiceKey,
     slot: Slot,

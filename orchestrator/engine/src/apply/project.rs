@@ -40,6 +40,10 @@ pub(super) fn put(
     if let Some(taken) =
         state.services_of(&spec.name).find(|s| s.is_one_off() && spec.services.contains_key(&s.key.service))
     {
+        if taken.is_follower() {
+            let hint = "give the service another name".to_owned();
+            return refusal::refused(&taken.key, "the follower of a database has this name", hint);
+        }
         return refusal::one_off(&taken.key);
     }
     let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
@@ -228,7 +232,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     };
     wanted.replicas = replicas;
     let mut problems = admission::admit(state, &spec);
-    problems.extend(admission::quota::admit(state, &spec));
+    problems.extend(crate::quota::admit(state, &spec));
     problems.extend(admission::pools::admit(state, &spec));
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));

@@ -127,7 +127,7 @@ pub(super) fn describe(change: &SettingsChange) -> (&'static str, String, String
             ("PutLogin", format!("registry/{registry}"), format!("as {}", login.username))
         }
         SettingsChange::RemoveLogin { registry } => ("RemoveLogin", format!("registry/{registry}"), String::new()),
-        SettingsChange::Quota(quota) => ("SetQuota", "quota".to_owned(), crate::admission::quota::describe(quota)),
+        SettingsChange::Quota(quota) => ("SetQuota", "quota".to_owned(), crate::quota::describe(quota)),
         SettingsChange::Limit { pool, bytes } => {
             let detail = bytes.map_or("the default".to_owned(), |bytes| Bytes(bytes).to_string());
             ("SetPoolLimit", format!("pool/{pool}"), detail)

@@ -32,7 +32,7 @@ pub(super) fn problems(
     if is_applied && problems.is_empty() && state.version >= DUPLICATE_HOSTS {
         problems = admission::routes::admit_duplicates(present, spec);
     }
-    problems.extend(admission::quota::admit(state, spec));
+    problems.extend(crate::quota::admit(state, spec));
     problems.extend(admission::pools::admit(state, spec));
     if let Some(present) = present.filter(|_| is_applied) {
         problems.extend(admission::directories::admit(present, spec));

@@ -21,6 +21,8 @@ pub mod restore_test;
 pub mod reverted;
 pub mod reverted_words;
 pub mod standby;
+pub mod sync;
+pub mod wal;
 
 use proto_model::id::NodeId;
 use proto_model::revision::{Time, Wall};
@@ -41,6 +43,8 @@ pub enum Work {
     /// With the name of the target, as is the next.
     TestRestore(Group, String),
     SaveState(String),
+    /// The group has one volume.
+    Wal(Group, wal::WalWork),
 }
 
 /// Whether time alone can bring work.
@@ -71,11 +75,15 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
     if state.is_rehearsal() {
         return work;
     }
+    for volume in state.volumes() {
+        work.extend(wal::due(state, volume, now).into_iter().map(|what| Work::Wal(Group::of_one(volume), what)));
+    }
     for (group, policy) in backup::all(state) {
         if restore_test::is_due(state, &group, &policy.target, now, wall) {
             work.push(Work::TestRestore(group.clone(), policy.target.clone()));
         }
-        let policy = backup::due_policy(state, &group, policy, now, wall);
+        let needs_base = group.volumes().iter().any(|volume| wal::needs_base(state, volume, now));
+        let policy = backup::due_policy(state, &group, policy, needs_base, now, wall);
         work.extend(policy.map(|policy| Work::Backup(group, Box::new(policy))));
     }
     let targets = state.backup_targets().filter(|(_, t)| {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::group::Group;
 use crate::liveness::failover::lease_end;
 use crate::model::copies::{CopyKind, Mirror};
+use crate::model::sync::SyncPhase;
 use crate::model::{Brake, Reachability, Service, Volume};
 use crate::placement::arrivals::Arrivals;
 use crate::placement::holders::Reader;
@@ -16,6 +17,7 @@ use crate::state::State;
 use crate::words::span;
 
 const RETRY_MS: u64 = 5_000;
+const NOT_IN_SYNC: &str = "the standby copy was not in sync, so it may lack commits";
 pub const OUTDATED: &str = "the standby copy is from before the volume's data was replaced";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +60,10 @@ pub fn as_told_to(state: &State, volume: &Volume, reader: Reader) -> Result<Prom
 pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Result<Time, String> {
     if group.is_outdated(CopyKind::Standby) {
         return Err(OUTDATED.to_owned());
+    }
+    if group.volumes().iter().any(|volume| state.wants_sync(volume)) {
+        let is_whole = state.is_in_sync(group.first()) || group.first().sync_phase() == SyncPhase::Promoting;
+        return is_whole.then(|| state.clock()).ok_or_else(|| NOT_IN_SYNC.to_owned());
     }
     let node = state.node(group.node()).ok_or("its node was removed")?;
     let Reachability::Down { since, since_wall } = node.reachability else { return Err("its node is up".to_owned()) };
@@ -104,7 +110,9 @@ pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Resul
 pub(super) fn due(state: &State, now: Time) -> impl Iterator<Item = Promotion> {
     let is_candidate = move |volume: &&Arc<Volume>| {
         let may_retry = volume.standby.failure.as_ref().is_none_or(|failure| now.since_ms(failure.at) >= RETRY_MS);
+        // `sync` promotes followers.
         volume.standby.last_good.is_some()
+            && volume.sync.is_none()
             && !state.is_node_up(volume.key.node)
             && volume.locked_until.is_none()
             && may_retry

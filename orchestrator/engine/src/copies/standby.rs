@@ -23,6 +23,9 @@ const DOUBLINGS: u32 = 7;
 
 /// The node to copy to, if it is time.
 pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option<NodeId> {
+    if group.volumes().iter().any(|volume| super::sync::replaces_passes(state, volume)) {
+        return None;
+    }
     let every_ms = group.volumes().iter().filter_map(|v| Some(state.copy_policy(v)?.standby?.every_ms)).min()?;
     let must_move =
         |log: &CopyLog| log.mirror().is_some_and(|mirror| state.node(mirror.node).is_none_or(|node| node.draining));

@@ -69,5 +69,5 @@ pub fn next_look_ms(state: &State, wall: Wall) -> Option<u64> {
 }
 
 pub(crate) fn has_too_many_one_offs(state: &State, project: &ProjectName) -> bool {
-    state.services_of(project).filter(|service| service.is_one_off()).count() >= ONE_OFFS_MAX
+    state.services_of(project).filter(|service| service.is_one_off() && !service.is_follower()).count() >= ONE_OFFS_MAX
 }

@@ -32,9 +32,11 @@ pub mod server;
 pub mod service;
 pub mod settings;
 pub mod source;
+pub mod sync;
 pub mod task;
 pub mod usage;
 pub mod volume;
+pub mod wal;
 
 pub use alert::{Alert, AlertChange, AlertChannel, AlertStep, Alerts, Notification, TrackedAlert};
 pub use artifact::{Artifact, ArtifactChange, ArtifactKey};

@@ -109,6 +109,11 @@ impl Service {
         matches!(self.lifecycle, Lifecycle::OneOff { .. })
     }
 
+    /// Whether it keeps the standby copy of a database in sync.
+    pub fn is_follower(&self) -> bool {
+        self.is_one_off() && self.spec.container.labels.contains_key(proto_model::label::FOLLOWER_OF)
+    }
+
     pub fn awaits_completion_of(&self, other: &ServiceName) -> bool {
         self.spec.depends_on.get(other).is_some_and(|dependency| dependency.condition == DependencyCondition::Completed)
     }

@@ -25,6 +25,9 @@ impl Arrivals {
     /// Services of a lower rank are left out, since they get their room later.
     pub fn before(state: &State, volume: &Volume, node: NodeId) -> Arrivals {
         let mut arrivals = Arrivals { node, free: FreeCapacity::of(state), counted: BTreeSet::new() };
+        // The volume's follower has kept the room for it.
+        let follower = state.follower_task(volume).filter(|task| task.node == node && task.is_wanted());
+        follower.into_iter().for_each(|task| arrivals.free.release(task));
         if users(state, volume).next().is_none() {
             return arrivals;
         }

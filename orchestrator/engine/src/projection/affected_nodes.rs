@@ -9,6 +9,7 @@ use proto_model::spec::{PortMode, PortSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::copies::sync::concerned_nodes;
 use crate::model::Service;
 use crate::state::State;
 
@@ -97,7 +98,18 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
             nodes.extend(copied.map(|volume| volume.key.node));
         }
     }
+    nodes.extend(with_sync_duties(before, after));
     if all { AffectedNodes::All } else { AffectedNodes::These(nodes) }
+}
+
+/// A database's duty and its follower's depend on each other's tasks, on the volume and on the project's file.
+fn with_sync_duties(before: &State, after: &State) -> Vec<NodeId> {
+    let tasks = State::tasks_changed(before, after).flatten().flatten().filter(|task| !task.volumes.is_empty());
+    let volumes = State::volumes_changed(before, after).flatten().flatten().map(|volume| &volume.key.project);
+    let projects = State::projects_changed(before, after).flatten().flatten().map(|project| &project.name);
+    let changed = BTreeSet::from_iter(tasks.map(|task| &task.service.project).chain(volumes).chain(projects));
+    let both = changed.into_iter().flat_map(|project| [before, after].map(|state| concerned_nodes(state, project)));
+    both.flatten().collect()
 }
 
 /// The ports of a service that all nodes publish.

@@ -105,6 +105,7 @@ fn assignment(state: &State, task: &Task, fingerprints: Fingerprints) -> Assignm
         depends_on: service.map(|s| s.spec.depends_on.keys().cloned().collect()).unwrap_or_default(),
         data_checks: data_assignment::checks(state, task),
         fingerprints,
+        sync: crate::copies::sync::duty(state, task),
     }
 }
 

@@ -26,6 +26,8 @@ pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
             let stop = Change::StopTask { task: task.id, drain_ms: 0 };
             if stops {
                 draft.change(stop, requires(), Reason::ServiceStopped);
+            } else if service.is_follower() && state.followed_by(task).is_none() {
+                draft.change(stop, requires(), Reason::ServiceRemoved);
             } else if expiry(service, task).is_some_and(|at| at <= now) {
                 draft.change(stop, vec![Requires::Task(task.id, task.modified)], Reason::OneOffExpired);
             }
@@ -52,6 +54,7 @@ fn has_stopping_dependants(state: &State, service: &Service) -> bool {
 fn expiry(service: &Service, task: &Task) -> Option<Time> {
     let Lifecycle::OneOff { keep_ms, .. } = service.lifecycle else { return None };
     match task.status.phase {
+        _ if service.is_follower() => None,
         Phase::Running => None,
         Phase::Exited => Some(task.phase_since.after_ms(keep_ms)),
         _ => Some(task.created.after_ms(START_WITHIN_MS)),

@@ -26,7 +26,8 @@ fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
     let receivers = work.state.exports().map(|(_, export)| &export.settings.receiver);
     let credentials = work.state.stored_sources().flat_map(|(_, source)| source.settings.blobs());
     let others = stored.chain(targets).chain(receivers).chain(credentials).chain(work.state.alerts().blobs());
-    let others = others.map(|digest| digest.0.as_str());
+    let passwords = work.state.volumes().filter_map(|volume| Some(&volume.sync.as_ref()?.password));
+    let others = others.chain(passwords).map(|digest| digest.0.as_str());
     let outside_specs: BTreeSet<&str> = work.state.gateway().blobs().chain(others).collect();
     let unreferenced = work.state.blobs().filter(move |blob| {
         !outside_specs.contains(blob.digest.0.as_str()) && !work.blob_references.contains(&blob.digest)

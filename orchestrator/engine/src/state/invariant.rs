@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use super::State;
 use crate::model::Usage;
 use crate::model::source::{Attempt, DeployStatus};
+use crate::model::sync::SyncPhase;
 
 /// Describes each violated invariant.
 pub fn violations(state: &State) -> Vec<String> {
@@ -34,6 +35,7 @@ pub fn violations(state: &State) -> Vec<String> {
     attempts_are_sound(state, &mut found);
     previews_are_confined(state, &mut found);
     issuers_are_bounded(state, &mut found);
+    followers_are_sound(state, &mut found);
     found.extend(state.audit.violations());
     found
 }
@@ -41,6 +43,18 @@ pub fn violations(state: &State) -> Vec<String> {
 fn issuers_are_bounded(state: &State, found: &mut Vec<String>) {
     let long = state.tokens().filter(|token| token.history.issuers.len() > crate::model::issuer::ISSUERS_MAX);
     found.extend(long.map(|token| format!("token {:016x} has too many issuers", token.id)));
+}
+
+fn followers_are_sound(state: &State, found: &mut Vec<String>) {
+    for (volume, record) in state.volumes().filter_map(|volume| Some((volume, volume.sync.as_ref()?))) {
+        let title = volume.key.title();
+        let mut check =
+            |holds: bool, rule: &str| found.extend((!holds).then(|| format!("follower of {title}: {rule}")));
+        check(record.follower.is_none() == (record.phase == SyncPhase::Alone), "it does not match the phase");
+        let Some(follower) = &record.follower else { continue };
+        check(follower.node != volume.key.node, "it is on the volume's own node");
+        check(state.follower_task(volume).is_none_or(|task| task.node == follower.node), "its task is on another node");
+    }
 }
 
 fn attempts_are_sound(state: &State, found: &mut Vec<String>) {

@@ -25,6 +25,7 @@ mod shipping;
 mod sources;
 mod stored;
 mod stranded;
+mod sync;
 mod variables;
 mod volumes;
 

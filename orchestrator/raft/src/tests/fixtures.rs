@@ -289,6 +289,8 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("pools-12", super::sample_pools::history()));
     all.extend(of_history("own-snapshots-13", super::sample_schedules::with_own_snapshots()));
     all.extend(of_history("reverted-13", super::sample_schedules::with_reverted_volume()));
+    all.extend(of_history("wal-13", super::sample_schedules::with_shipped_log()));
+    all.extend(of_history("sync-13", super::sample_sync::history()));
     all.extend(of_history("maintenance-13", super::sample_maintenance::history()));
     all.extend(of_history("commits-13", super::sample_commits::history()));
     all.extend(of_history("clones-13", super::sample_clones::history()));

@@ -26,6 +26,7 @@ mod sample_scaling;
 mod sample_schedules;
 mod sample_shipping;
 mod sample_sources;
+mod sample_sync;
 mod sample_variables;
 mod sample_zone;
 

@@ -1,6 +1,7 @@
 //! Every limit of the orchestrator's engine is crossed. A rule in `conventions` fails for one that no test names.
 
 mod batches;
+mod followers;
 mod histories;
 mod incidents;
 mod jobs;

@@ -10,6 +10,7 @@ use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
 use proto_model::limits::FENCE_LEASE_DEFAULT_MS;
 use proto_model::revision::Uid;
 use proto_model::spec::ProjectSpec;
+use proto_model::task_state::Phase;
 
 use super::super::{doubts, plan, release};
 use super::{recreated, references, routes, secrets, service, take_statuses, variables};
@@ -18,7 +19,7 @@ use crate::model::{
     EventKind, EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey,
 };
 use crate::state::State;
-use proto_model::compat::versions::{ADOPTED_REFERENCES, PROJECT_IDENTITY, ROUTE_CLASHES};
+use proto_model::compat::versions::{ADOPTED_REFERENCES, LINEAGE, PROJECT_IDENTITY, ROUTE_CLASHES};
 
 /// Task ids that an adoption skips: missing nodes may have them.
 const TASK_GAP: u64 = 1_000_000;
@@ -58,6 +59,9 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     for (key, tasks) in &found {
         service::follow_tasks(state, &before, key, tasks);
         follow_volumes(state, key);
+    }
+    if state.version >= LINEAGE {
+        forget_stopped_tasks(state);
     }
     adopt_idle_volumes(state, &std::mem::take(&mut recovery.volumes), &listed);
     let mut adopted = BTreeSet::from_iter(found.iter().filter(|(_, tasks)| !tasks.is_empty()).map(|(key, _)| key));
@@ -103,6 +107,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     adoption::waiting(&before).for_each(|node| mark_up(state, node));
     if recovery.is_paused() {
         crate::apply::jobs::resume_after_restore(state);
+        crate::apply::volume::sync::doubt(state, "the cluster was restored", |_| true);
         state.next_task += TASK_GAP;
         (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
     }
@@ -117,6 +122,14 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         state.record(&finding.service, EventKind::ServiceAdopted, finding.difference);
     }
     Ok(recovery)
+}
+
+/// A node may have confirmed a stop of the lost history while State still wanted the task. It does not repeat that.
+fn forget_stopped_tasks(state: &mut State) {
+    let stopped = state.tasks().filter(|task| !task.is_wanted() && task.status.phase == Phase::Stopped);
+    for id in Vec::from_iter(stopped.map(|task| task.id)) {
+        state.remove_task(id);
+    }
 }
 
 /// The newest report of what each project is. A late node knows better only of a project that State lacks.
@@ -162,6 +175,10 @@ fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {
     }
     if may_be_run && state.version >= crate::state::SCHEDULES {
         crate::apply::jobs::adopt_run(state, &assigned.service);
+    }
+    if may_be_run && assigned.container.labels.contains_key(proto_model::label::FOLLOWER_OF) {
+        Arc::make_mut(&mut state.services[&assigned.service]).lifecycle =
+            crate::model::Lifecycle::OneOff { placed: true, keep_ms: 0 };
     }
     let service = Service { volumes: assigned.volumes.clone(), ..(*state.services[&assigned.service]).clone() };
     let predecessor = state.tasks_in(&service.key, assigned.slot).next().map_or(TaskId(0), |task| task.id);

@@ -32,6 +32,10 @@ pub(super) fn begin_leadership(state: &mut State, id: u64, is_cold: bool) -> Out
     if !state.nodes.is_empty() || state.next_task > 1 {
         skip_ids(state, Revision(0));
     }
+    // They may have gone back to before a release, and the only node that knows may be lost.
+    if is_cold {
+        crate::apply::volume::sync::doubt(state, "all servers were restarted", |_| true);
+    }
     done(state, true)
 }
 

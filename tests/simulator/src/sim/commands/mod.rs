@@ -15,6 +15,7 @@
 mod agents;
 mod data;
 mod draw;
+mod followers;
 mod leader;
 mod members;
 mod predecessors;
@@ -57,6 +58,8 @@ const FIRST_WALL: Wall = Wall(1_700_000_000_000);
 
 /// Makes up a command about one topic.
 type Topic = fn(&Draw<'_>) -> Command;
+
+const FOLLOWER_STEPS: usize = 24;
 
 const TOPICS: [Topic; 24] = [
     projects::put,
@@ -170,6 +173,7 @@ impl Simulated for CommandWorld {
                 _ => self.mishap()?,
             }
         }
+        self.follow_database()?;
         self.restart_replica().map(|()| 0)
     }
 
@@ -202,6 +206,18 @@ impl CommandWorld {
         for topic in [projects::blob as Topic, projects::blob, projects::put, projects::put] {
             let command = self.draw(topic);
             self.propose(command)?;
+        }
+        Ok(())
+    }
+
+    /// It comes last, and so meets whatever State the seed has led to.
+    fn follow_database(&mut self) -> Result<(), String> {
+        self.propose_all(followers::set_up())?;
+        for _ in 0..FOLLOWER_STEPS {
+            self.lead()?;
+            self.report()?;
+            let commands = self.draw(followers::next);
+            self.propose_all(commands)?;
         }
         Ok(())
     }

@@ -8,6 +8,8 @@ use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::job::JobStep;
 use orchestrator::engine::model::preview::PreviewChange;
 use orchestrator::engine::model::source::{Ending, SourceChange};
+use orchestrator::engine::model::sync::SyncStep;
+use orchestrator::engine::model::wal::WalChange;
 use orchestrator::engine::model::{
     AlertChange, AlertStep, ArtifactChange, CanaryStep, ErrorStep, Grant, Grantee, LifecycleAction, LoadStep,
     RecoveryStep, SealedPart, SettingsChange,
@@ -64,7 +66,9 @@ impl Kind for Variant {
             all_of::<SourceChange>,
             all_of::<Steer>,
             all_of::<SwitchCause>,
+            all_of::<SyncStep>,
             all_of::<VolumeAction>,
+            all_of::<WalChange>,
         ];
         enums.into_iter().flat_map(|list| list()).chain([RECREATED])
     }
@@ -138,6 +142,8 @@ fn within(command: &Command) -> Vec<Variant> {
         },
         Command::ChangeCopies { change } => match &**change {
             CopyChange::Copied { kind, .. } => vec![of(change), of(kind)],
+            CopyChange::Sync { step, .. } => vec![of(change), of(step)],
+            CopyChange::Wal { change: step, .. } => vec![of(change), of(step)],
             CopyChange::Switch { cause, .. } => vec![of(change), of(cause)],
             _ => vec![of(change)],
         },

@@ -4,7 +4,7 @@ use orchestrator::engine::model::{
     CanaryPhase, EventKind, LifecycleAction, Quota, RolloutState, Service, SettingsChange, Task,
 };
 use orchestrator::engine::placement::{moves, rebalance};
-use orchestrator::engine::{Command, Outcome, State, Steer, admission};
+use orchestrator::engine::{Command, Outcome, State, Steer, quota};
 use proto::id::ServiceName;
 use proto::revision::Time;
 use proto::spec::ProjectSpec;
@@ -80,7 +80,7 @@ impl<'a> Play<'a> {
         self.deploy_neighbour()?;
         self.apply(self.file.clone())?;
         if self.case.has(Feature::Quota) {
-            let [replicas, ..] = admission::quota::used(&self.cluster.state, &self.file.name);
+            let [replicas, ..] = quota::used(&self.cluster.state, &self.file.name);
             let change = SettingsChange::Quota(Quota { priority: 10, replicas: Some(replicas), ..Quota::default() });
             self.cluster.commit(Command::ChangeSettings { project: Some(self.file.name.clone()), change });
         }

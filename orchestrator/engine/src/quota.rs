@@ -9,7 +9,6 @@ use proto_model::compat::versions::GIVING_WAY;
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec};
 
-use super::problem;
 use crate::model::{Quota, Service};
 use crate::outcome::FieldProblem;
 use crate::placement::filter::{Bytes, Cpus, check_eligible};
@@ -46,7 +45,7 @@ const RESOURCES: [Resource; 3] = [
 ];
 
 /// A service, and how many replicas of it count.
-pub(super) type Claim<'a> = (&'a ServiceName, &'a ServiceSpec, u64);
+pub(crate) type Claim<'a> = (&'a ServiceName, &'a ServiceSpec, u64);
 
 /// It is apart from the other rules, because an automatic rollback must not fail for it.
 pub(crate) fn admit(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
@@ -81,7 +80,7 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
             let message = format!("the project has a quota of {}, so `{service}` needs a limit", in_words(allowed));
             let hint =
                 format!("set `deploy.resources.limits.{name}` (in a job, the limit keys are `cpus` and `mem_limit`)");
-            return Some(problem(&format!("services.{service}"), &message, &hint));
+            return Some(FieldProblem { field: format!("services.{service}"), message, hint });
         }
         let grown = Some(sum(resource, &after)).filter(|total| *total > sum(resource, &before))?;
         let total = Some(grown.saturating_add(of_others)).filter(|total| *total > allowed).map(in_words)?;
@@ -95,7 +94,7 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
             "request fewer resources, or ask an admin to raise the quota with `{}`",
             command!("ctl quota set {} --{} LIMIT", state.settings_owner(project), name)
         );
-        Some(problem("services", &message, &hint))
+        Some(FieldProblem { field: "services".to_owned(), message, hint })
     })
 }
 
@@ -112,7 +111,7 @@ fn present<'a>(state: &'a State, project: &ProjectName) -> Vec<Claim<'a>> {
 }
 
 /// The services of `spec`, and the containers of `ctl run` that have not exited. A job counts as one run.
-pub(super) fn claims<'a>(state: &'a State, spec: &'a ProjectSpec) -> Vec<Claim<'a>> {
+pub(crate) fn claims<'a>(state: &'a State, spec: &'a ProjectSpec) -> Vec<Claim<'a>> {
     let count = |service: &ServiceSpec| match &service.job {
         Some(job) if !job.every_node => 1,
         None if service.mode == ServiceMode::Replicated => service.replicas_max().into(),
@@ -120,7 +119,10 @@ pub(super) fn claims<'a>(state: &'a State, spec: &'a ProjectSpec) -> Vec<Claim<'
     };
     let has_exited = |s: &Service| state.tasks_of(&s.key).any(|task| task.is_complete() || s.gave_up(task));
     let one_offs = state.services_of(&spec.name).filter(|s| s.is_one_off() && state.job_run(&s.key).is_none());
-    let running = one_offs.filter(|s| !s.removing && !has_exited(s)).map(|s| (&s.key.service, &*s.spec, 1));
+    // A follower on a lost node must not keep its successor out.
+    let is_dismissed = |s: &Service| s.is_follower() && state.tasks_of(&s.key).all(|task| !task.is_wanted());
+    let running = one_offs.filter(|s| !s.removing && !has_exited(s) && !is_dismissed(s));
+    let running = running.map(|s| (&s.key.service, &*s.spec, 1));
     spec.services.iter().map(|(name, service)| (name, service, count(service))).chain(running).collect()
 }
 
