@@ -31,7 +31,7 @@ rotation: ## certificates of a minute replaced for MINUTES (60) under calls of e
 	@tests/scripts/rotation
 
 # === The Docker tests of one topic at full length ===
-.PHONY: network gateway hosts jobs copies scaling errors stacks export discovery api console update-load builds
+.PHONY: network gateway hosts jobs copies sync-standby scaling errors stacks export discovery api console update-load builds
 
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
@@ -51,8 +51,12 @@ jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulat
 	WHERRY_TIMES=50 WHERRY_SEEDS=60 tests/scripts/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests*)'
 
 copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, 30 kills, slow faults; needs root
-	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 WHERRY_LIBRARY_THOUSANDS=400 \
+	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 WHERRY_LIBRARY_THOUSANDS=400 WHERRY_MOMENTS=20 \
 	  tests/scripts/test --profile long --test-threads 1 -E 'binary(docker) & test(/^copies::/)'
+
+sync-standby: ## FAULTS=100 lost hosts under a synchronous standby, and planned work, on each of VERSIONS="15 18" of PostgreSQL; needs root
+	for version in $(or $(VERSIONS),15 18); do WHERRY_POSTGRES=$$version WHERRY_FAULTS=$(or $(FAULTS),100) \
+	  tests/scripts/test --profile long --test-threads 1 -E 'binary(docker) & test(/^sync_standby::(faults|planned_work)::/)' || exit; done
 
 scaling: ## autoscaling, sleep and canaries on three hosts with their times, and 20 000 simulated releases; needs root
 	WHERRY_RELEASES=10000 WHERRY_SEEDS=400 \
@@ -108,13 +112,17 @@ leftovers-after: ## compare it with what was noted; fails if something was left
 	@tests/scripts/leftovers after
 
 # === Measurements ===
-.PHONY: figures bench gateway-bench log-search-bench paths-bench tracing-bench
+.PHONY: figures bench sync-standby-bench gateway-bench log-search-bench paths-bench tracing-bench
 
 figures: ## the figures of docs/measured.md, on a release build; SECTIONS="peers memory" for some; needs root
 	@tests/scripts/figures $(SECTIONS)
 
 bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log flood writes restart replicas names network rules routes awake shipping idle peers"
 	@tests/scripts/bench $(PARTS)
+
+sync-standby-bench: ## pgbench with a synchronous standby, as a ratio to a pair that is set up by hand; VERSION=18 for that PostgreSQL; needs root
+	WHERRY_POSTGRES=$(or $(VERSION),15) WHERRY_PGBENCH_SECONDS=10 \
+	  tests/scripts/test --profile long -E 'binary(docker) & test(/^sync_standby::throughput::/)'
 
 gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
 	cargo build --profile dist --locked -p gateway --example standalone

@@ -41,6 +41,11 @@ pub fn parse_until(text: &str) -> Result<Moment, String> {
     parse(text, Bound::Until, now_ms(), &TimeZone::system())
 }
 
+/// For a restore. Of two readings it takes the earlier, as that is before the mistake in either case.
+pub fn parse_at(text: &str) -> Result<Moment, String> {
+    parse(text, Bound::Since, now_ms(), &TimeZone::system())
+}
+
 /// The time of an optional flag.
 pub fn unix_ms(moment: &Option<Moment>) -> Option<u64> {
     moment.as_ref().map(|moment| moment.unix_ms)

@@ -25,6 +25,8 @@ pub fn of<'a>(state: &'a State, alert: &Alert, now: Time) -> Option<AlertLog<'a>
     match alert.kind {
         // Their subject is a volume, which may have the name of a service.
         AlertKind::StandbyStale | AlertKind::BackupFailed | AlertKind::RestoreTestFailed => None,
+        AlertKind::WalLate | AlertKind::WalGap => None,
+        AlertKind::StandbyNotInSync | AlertKind::StandbyBypassed | AlertKind::CommitsWaiting => None,
         AlertKind::RolledBack => {
             let (of, cause) = project.releases.iter().rev().find_map(|one| match &one.origin {
                 Origin::RolledBack { of, cause, .. } => Some((*of, cause)),

@@ -7,6 +7,7 @@ use proto_model::revision::Wall;
 use proto_schedule::utc;
 
 use super::Explanation;
+use super::sync_standby::{self, SyncView};
 use orchestrator_engine::copies::{Group, backup, empty, promotion, restore_test, reverted_words, standby};
 use orchestrator_engine::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
 use orchestrator_engine::model::{Service, Volume};
@@ -29,11 +30,15 @@ pub struct CopyStatus {
     pub is_recent: bool,
     /// `last_good` holds content that has been replaced since.
     pub is_outdated: bool,
+    /// Of a standby copy with `sync`: whether it has every acknowledged commit.
+    pub in_sync: Option<bool>,
 }
 
 impl CopyStatus {
     pub(super) fn age(&self, kind: CopyKind, wall: Wall) -> String {
         match &self.last_good {
+            _ if self.in_sync == Some(true) => format!("the copy is in sync on {}", self.place),
+            _ if self.in_sync == Some(false) => "the copy is not in sync".to_owned(),
             Some(test) if kind == CopyKind::RestoreTest && test.is_empty_snapshot() => {
                 format!("a restore found an empty snapshot {}", ago(test.taken_at, wall))
             }
@@ -63,7 +68,11 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
     }
     let (policy, group) = (state.copy_policy(volume)?, Group::of_one(volume));
     if kind == CopyKind::Standby {
-        return Some(of_standby(state, volume, policy.standby?.max_age_ms(), wall));
+        let status = of_standby(state, volume, policy.standby?.max_age_ms(), wall);
+        return Some(match sync_standby::view(state, volume) {
+            Some(view) => with_follower(status, view, wall),
+            None => status,
+        });
     }
     let policy = policy.backup.as_ref()?;
     if kind == CopyKind::RestoreTest {
@@ -72,7 +81,7 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
         let problem = log.failure.as_ref().filter(|_| is_scheduled).map(|failure| failure.cause.clone());
         let problem = problem.or_else(|| overdue_test(state, volume, wall));
         let (place, last_good) = (policy.target.clone(), log.last_good.clone());
-        let status = CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false };
+        let status = CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false, in_sync: None };
         return (is_scheduled || status.last_good.is_some()).then_some(status);
     }
     let place = match volume.backups.last_good.as_ref().map(|copy| &copy.place) {
@@ -85,7 +94,7 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
         .or_else(|| group.check_readable(state).and(backup::check_complete(state, &group)).err().filter(|_| is_due))
         .or_else(|| backup_problem(&volume.backups, due, wall));
     let (last_good, is_outdated) = (volume.backups.last_good.clone(), volume.is_outdated(kind));
-    Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated })
+    Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated, in_sync: None })
 }
 
 fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> CopyStatus {
@@ -122,7 +131,20 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     let is_recent = last_good.is_some() && !log.is_used_up && unusable.is_none() && late.is_none();
     let problem = unusable.or(log.failure.as_ref().map(|failure| failure.cause.clone())).or(late);
     let place = node.map(|node| node.info.hostname.clone()).unwrap_or_default();
-    CopyStatus { place, last_good, problem, is_recent, is_outdated }
+    CopyStatus { place, last_good, problem, is_recent, is_outdated, in_sync: None }
+}
+
+/// The age of a follower's first copy says nothing.
+fn with_follower(mut status: CopyStatus, view: SyncView, wall: Wall) -> CopyStatus {
+    status.last_good.iter_mut().filter(|_| view.is_in_sync).for_each(|copy| copy.taken_at = wall);
+    let causes = Vec::from_iter(view.troubles.into_iter().map(|trouble| trouble.cause));
+    CopyStatus {
+        place: view.host.unwrap_or(status.place),
+        is_recent: causes.is_empty(),
+        problem: (!causes.is_empty()).then(|| causes.join("; ")),
+        in_sync: Some(view.is_in_sync),
+        ..status
+    }
 }
 
 /// The same for the cluster's state in a target.
@@ -130,7 +152,7 @@ pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopySta
     let log = target.state_schedule.as_ref().map(|_| &target.state_backups)?;
     let problem = backup_problem(log, backup::state_due(target, wall), wall);
     let (place, last_good) = (name.to_owned(), log.last_good.clone());
-    Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false })
+    Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false, in_sync: None })
 }
 
 fn overdue_test(state: &State, volume: &Volume, wall: Wall) -> Option<String> {
@@ -176,10 +198,17 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     };
     let is_doubtful = volume.standby.is_used_up && volume.locked_until.is_none();
     let doubt = if is_doubtful { " (an interrupted promotion or move may have left it unusable)" } else { "" };
-    let copy = format!("the standby copy on {}, which was taken {when}{doubt}", state.node_name(found.mirror.node));
+    let when = if volume.follower().is_some() { format!("was complete {when}") } else { format!("was taken {when}") };
+    let copy = format!("the standby copy on {}, which {when}{doubt}", state.node_name(found.mirror.node));
     let promote = match (promotion::automatic_at(state, &found), &volume.standby.failure) {
         (Ok(_), Some(failure)) if is_failed_promotion(&failure.cause) => {
             format!("{}; the cluster keeps trying", failure.cause)
+        }
+        (Ok(_), _) if state.wants_sync(volume) => {
+            format!(
+                "the service automatically switches to the copy on {}, which is in sync",
+                state.node_name(found.mirror.node)
+            )
         }
         (Ok(_), _) => {
             format!(
@@ -216,7 +245,19 @@ pub(super) fn trouble(state: &State, project: &ProjectName, wall: Wall) -> Optio
             Some((cause, format!("the services keep running, and {age}; `ctl volume list` shows all copies")))
         })
     };
-    state.volumes_in(project).filter(|volume| volume.is_live()).find_map(|volume| of_volume(volume))
+    let of_wal = |volume: &Volume| {
+        let status = crate::wal::status(state, volume)?;
+        let cause = format!("write-ahead log of volume `{}`: {}", volume.key.name, status.problem()?);
+        let list = command!("ctl backup list {}", volume.key.title());
+        Some((
+            cause,
+            format!("the services keep running, and {}; `{list}` shows what can be restored", status.age(wall)),
+        ))
+    };
+    state
+        .volumes_in(project)
+        .filter(|volume| volume.is_live())
+        .find_map(|volume| of_volume(volume).or_else(|| of_wal(volume)))
 }
 
 /// Completes the explanation of a service by the copies of its volumes.
@@ -253,6 +294,10 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
                 volume.key.name,
                 status.age(kind, wall)
             ));
+        }
+        if let Some(status) = crate::wal::status(state, volume) {
+            let problem = status.problem().map(|text| format!("; {text}")).unwrap_or_default();
+            told.detail.push(format!("write-ahead log of volume `{}`: {}{problem}", volume.key.name, status.age(wall)));
         }
     }
 }

@@ -44,6 +44,12 @@ pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Vol
         standby: copies::status(state, volume, CopyKind::Standby, wall).map(copy_status),
         backup: copies::status(state, volume, CopyKind::Backup, wall).map(copy_status),
         restore_test: copies::status(state, volume, CopyKind::RestoreTest, wall).map(copy_status),
+        wal: crate::explain::wal::status(state, volume).map(|status| v1::CopyStatus {
+            taken_at_unix_ms: status.until.map(|until| until.0),
+            problem: status.problem().unwrap_or_default(),
+            place: status.target,
+            ..Default::default()
+        }),
         ..shared_fields(state, key.node, &volume.docker_name)
     }
 }

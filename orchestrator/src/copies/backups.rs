@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::claims::Claim;
 use super::progress::Progress;
-use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags};
+use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags, wal};
 use crate::engine::copies::{Group, backup, empty, origin, restore};
 use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, Mirror, SwitchCause};
 use crate::engine::{CONTENTS, State};
@@ -30,6 +30,8 @@ pub struct Restore {
     pub project: ProjectName,
     pub volumes: Vec<v1::TargetVolume>,
     pub to: Option<NodeId>,
+    /// The time up to which the write-ahead log of the one volume is replayed.
+    pub at_unix_ms: Option<u64>,
 }
 
 /// What `BackupTarget::repository` holds.
@@ -111,7 +113,11 @@ impl Copier {
             )
         })?;
         backup::check_group(&state, &now, &policy.target).map_err(Status::failed_precondition)?;
-        self.back_up(&now, &BackupPolicy { keep: Default::default(), ..policy }, progress).await
+        // A backup is of use to a restore to a time only if the chain has begun before it.
+        self.ship_now(&now, progress).await;
+        let copied = self.back_up(&now, &BackupPolicy { keep: Default::default(), ..policy }, progress).await?;
+        self.ship_past_backup(&now, progress).await;
+        Ok(copied)
     }
 
     /// The caller has claimed the mirror.
@@ -143,15 +149,25 @@ impl Copier {
         let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
         self.note_marks(group, &captured).await;
         let keep = self.safe_retention(group.node(), backup::retention(&state, group, policy));
+        let (keep, spared) = match keep {
+            Ok(keep) if keep != Retention::default() => match Box::pin(self.spared(group, &policy.target)).await {
+                Ok(spared) => (Ok(keep), spared),
+                Err(status) => (Err(format!("no old snapshots were removed: {}", status.message())), Vec::new()),
+            },
+            keep => (keep, Vec::new()),
+        };
+        let bases = wal::bases(&state, group);
         let upload = v1::ResticBackup {
-            tags: snapshot_tags::write(&state, Some(group), &copy),
+            tags: [snapshot_tags::write(&state, Some(group), &copy), snapshot_tags::of_bases(&bases)].concat(),
             keep: keep.as_ref().ok().map(Into::into),
+            spared,
             generation,
             ..in_series(&state, group.project().as_str(), Some(&origin::series_lineage(&state, group)))
         };
         let _repository = self.claim_repository(&target).await;
         let uploaded =
             self.follow(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?, progress).await?;
+        self.note_bases(group, bases).await?;
         let emptiness = copy.is_empty_snapshot().then(|| empty::warning(&self.state(), group));
         Ok((
             copy,
@@ -206,7 +222,7 @@ impl Copier {
 
     /// Returns the node that has the volumes now.
     pub(crate) async fn restore(&self, order: Restore, progress: &Progress) -> Result<NodeId, Status> {
-        let Restore { snapshot, project, volumes, to } = order;
+        let Restore { snapshot, project, volumes, to, at_unix_ms } = order;
         let target = self.target(&snapshot.target)?;
         let names = Vec::from_iter(volumes.iter().map(|volume| volume.docker_name.clone()));
         let destination = |to| {
@@ -223,15 +239,29 @@ impl Copier {
         let busy =
             || Status::failed_precondition("these volumes are already being restored; wait for the restore to finish");
         let _claim = self.claims.try_claim(&mirror.name).ok_or_else(busy)?;
-        progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, self.state().node_name(mirror.node)));
+        let (mut replay, mut pieces) = (Vec::new(), None);
+        if let Some(volume) = at_unix_ms.and(volumes.first()) {
+            let name = wal::pieces_of(&volume.from);
+            pieces = self.claims.try_claim(&name);
+            if pieces.is_none() {
+                progress.say("waiting for another restore of this volume, or for the retention".to_owned());
+                pieces = Some(progress.cancellable(async { Ok(self.claims.claim(&name).await) }).await?);
+            }
+            replay.extend(progress.cancellable(self.replay(&snapshot, &volume.from, at_unix_ms, mirror.node)).await?);
+        }
+        let host = self.state().node_name(mirror.node);
+        let and = if replay.is_empty() { "" } else { ", and replaying the write-ahead log" };
+        progress.say(format!("downloading snapshot {:.8} to {host}{and}", snapshot.id));
         let directories = volumes.iter().map(|volume| volume.from.clone()).collect();
         let download = Restic::Restore(v1::ResticRestore {
             snapshot: snapshot.id.clone(),
             directories,
             generation: mirror.generation.0,
             seed_bytes: 0,
+            replay,
         });
         progress.cancellable(self.follow(mirror.node, &mirror.name, self.restic(&target, download)?, progress)).await?;
+        drop(pieces);
         // The download may have taken hours.
         match destination(Some(mirror.node))?.replaced {
             Some(group) => {

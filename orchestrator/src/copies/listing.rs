@@ -1,15 +1,19 @@
 //! Has a node list the snapshots of a backup target.
 
+use proto::copies::wal::Piece;
 use proto::v1;
 use proto::v1::mirror_action::Step;
 use proto::v1::restic_step::Command as Restic;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 use super::{Copier, NO_MIRROR, snapshot_tags};
+use crate::engine::copies::wal;
 
 /// So that the answer fits a message.
 const LISTED_MAX: usize = 10_000;
+/// Bounds the leader's memory. A database that fills a window in every pass has fewer after 90 days.
+const PIECES_MAX: usize = 300_000;
 
 /// The node leaves other clusters out before it cuts its list, so that their snapshots cannot push this one's out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +51,26 @@ impl Copier {
         listed.backups.retain(|backup| project.is_empty() || backup.project == *project);
         listed.backups.retain(|backup| volume.is_empty() || backup.volumes.contains_key(volume));
         Ok(listed)
+    }
+
+    /// The pieces of write-ahead logs. An empty `project` means all.
+    pub(super) async fn pieces(&self, name: &str, project: &str, clusters: Clusters) -> Result<Vec<Piece>, Status> {
+        let (target, state) = (self.target(name)?, self.state());
+        let tag = snapshot_tags::filter(state.cluster().filter(|_| clusters == Clusters::Own), project, "", "").tag;
+        let node = wal::any_node(&state, &target.location).map_err(Status::failed_precondition)?;
+        let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
+        let (mut pieces, mut since_unix_ms) = (BTreeMap::new(), 0);
+        loop {
+            let step = self.restic(&target, Restic::WalList(v1::WalList { tag: tag.clone(), since_unix_ms }))?;
+            let page = self.ask(node, NO_MIRROR, step).await?;
+            let read = page.snapshots.iter().filter_map(|one| snapshot_tags::read_piece(&state, name, one));
+            pieces.extend(read.map(|piece| (piece.snapshot.id.clone(), piece)));
+            match page.snapshots.last().map(|last| last.at_unix_ms) {
+                _ if page.omitted == 0 => return Ok(pieces.into_values().collect()),
+                Some(last) if last > since_unix_ms && pieces.len() < PIECES_MAX => since_unix_ms = last,
+                _ => return Err(Status::failed_precondition("it has too many snapshots of write-ahead logs to list")),
+            }
+        }
     }
 
     async fn read(&self, name: &str, filter: v1::ResticFilter) -> Result<v1::ListBackupsResponse, Status> {

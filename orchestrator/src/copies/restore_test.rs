@@ -8,7 +8,7 @@ use tonic::Status;
 use super::backups::hooks;
 use super::progress::Progress;
 use super::{Clusters, Copied, Copier, snapshot_tags};
-use crate::engine::copies::{Group, backup, empty, restore_test};
+use crate::engine::copies::{Group, backup, empty, restore_test, wal};
 use crate::engine::model::copies::{CopyKind, CopyPlace};
 
 impl Copier {
@@ -16,6 +16,7 @@ impl Copier {
     pub(crate) async fn test_restore_now(&self, group: &Group, target: &str, progress: &Progress) -> Copied {
         let _turn = self.claims.claim(&restore_test::turn_of(group.project())).await;
         backup::check_group(&self.state(), group, target).map_err(Status::failed_precondition)?;
+        self.ship_now(group, progress).await;
         self.test_restore(group, target, progress).await
     }
 
@@ -49,11 +50,23 @@ impl Copier {
         progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, state.node_name(node)));
         let about =
             |status: Status| Status::new(status.code(), format!("snapshot {:.8}: {}", snapshot.id, status.message()));
+        let (mut replay, mut unreplayed) = (Vec::new(), Vec::new());
+        for volume in group.volumes().iter().filter(|volume| wal::keep_ms(&state, volume).is_some()) {
+            let found = match snapshot.wal_base(&volume.docker_name) {
+                Some(_) => Box::pin(self.replay(&snapshot, &volume.docker_name, None, node)).await.map_err(about)?,
+                None => None,
+            };
+            unreplayed.extend(found.is_none().then(|| {
+                format!("no write-ahead log of {} follows the snapshot, so none was replayed", volume.key.title())
+            }));
+            replay.extend(found);
+        }
         let download = v1::ResticRestore {
             snapshot: snapshot.id.clone(),
             directories: volumes.clone(),
             generation,
             seed_bytes: 0,
+            replay,
         };
         self.follow(node, &mirror, self.restic(&target, Restic::Restore(download))?, progress).await.map_err(about)?;
         drop(repository);
@@ -71,7 +84,7 @@ impl Copier {
                 snapshot.id
             )
         });
-        let warnings = emptiness.into_iter().chain(checked.warnings).chain(outdated).collect();
+        let warnings = emptiness.into_iter().chain(checked.warnings).chain(outdated).chain(unreplayed).collect();
         Ok((self.good_copy(CopyPlace::Target(name.to_owned()), &size), warnings))
     }
 

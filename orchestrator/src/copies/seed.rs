@@ -121,6 +121,7 @@ impl Copier {
                 directories: targets.iter().map(|target| target.from.clone()).collect(),
                 generation: generation.0,
                 seed_bytes: snapshot.bytes.max(1),
+                replay: Vec::new(),
             });
             let step = self.restic(&*self.target(&snapshot.target)?, download)?;
             self.ask(node, &name, step).await?;

@@ -1,5 +1,6 @@
 //! The tags of restic's snapshots, from which a new cluster learns what a repository has. `docs/reference/backups.md` has them.
 
+use proto::copies::wal::Piece;
 use proto::id::{ClusterId, ProjectName};
 use proto::revision::{Epoch, Wall};
 use proto::syntax::is_docker_name;
@@ -48,6 +49,31 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     tags
 }
 
+/// A piece lacks the tag `wherry`, so no version lists it as a backup, or counts it in `keep`.
+pub(super) fn of_piece(state: &State, group: &Group, copy: &GoodCopy) -> Vec<String> {
+    let names = ["project=", "project-id=", "volume=", "cluster=", "epoch=", "taken="];
+    let mut tags = write(state, Some(group), copy);
+    tags.retain(|tag| names.iter().any(|name| tag.starts_with(name)));
+    [tags, vec!["wherry-wal".to_owned(), format!("wal-pass={}", state.revision().0)]].concat()
+}
+
+pub(super) fn of_bases(bases: &BTreeMap<String, v1::WalBase>) -> Vec<String> {
+    bases.iter().map(|(name, base)| format!("wal-base={name}={}.{}", base.chain, base.lsn)).collect()
+}
+
+pub(super) fn read_piece(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<Piece> {
+    let value = |name: &str| snapshot.tags.iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('='));
+    let number = |name| value(name)?.parse().ok();
+    Some(Piece {
+        snapshot: read(state, target, snapshot)?,
+        chain: value("wal-chain")?.to_owned(),
+        pass: number("wal-pass")?,
+        from_lsn: number("wal-from")?,
+        to_lsn: number("wal-to")?,
+        until_unix_ms: number("wal-until")?,
+    })
+}
+
 pub(super) fn lineage(group: &Group) -> String {
     format!("{:.8}", group.lineage())
 }
@@ -78,7 +104,7 @@ fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1
     let values =
         |name: &'static str| snapshot.tags.iter().filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('='));
     let number = |name| values(name).next()?.parse().ok();
-    let by_key = |name| {
+    let by_key = |name| -> BTreeMap<String, String> {
         let pairs = values(name).filter_map(|value| value.split_once('='));
         let pairs = pairs.filter(|(key, value)| is_docker_name(value) && is_docker_name(&format!("v{key}")));
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
@@ -100,6 +126,11 @@ fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1
     let present = project.as_ref().and_then(|name| state.project(name));
     let of_earlier_project = provenance != v1::BackupProvenance::Foreign
         && present.is_some_and(|present| !origin::is_of_project(present, project_id, Wall(at_unix_ms)));
+    let bases = by_key("wal-base");
+    let base = |(key, name): (String, String)| {
+        let (chain, lsn) = bases.get(&name)?.split_once('.')?;
+        Some((key, v1::WalBase { chain: chain.to_owned(), lsn: lsn.parse().ok()? }))
+    };
     Some(v1::BackupSnapshot {
         target: target.to_owned(),
         id: snapshot.id.clone(),
@@ -117,6 +148,7 @@ fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1
         provenance: provenance.into(),
         succeeds: epochs("succeeds").map(|epoch| origin::name(cluster, epoch)).collect(),
         before_empty_start: BTreeMap::new(),
+        wal: by_key("volume").into_iter().filter_map(base).collect(),
     })
 }
 

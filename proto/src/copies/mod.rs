@@ -4,8 +4,10 @@
 //! console.
 
 pub mod choice;
+pub mod moment;
 mod names;
 pub mod promotion;
 pub mod restore;
+pub mod wal;
 
 pub use names::{is_lost, origin, short_id, title};

@@ -134,6 +134,8 @@ fn a_database_that_cannot_have_a_follower_or_ship_its_log_is_refused() {
         ("volumes: ['pg:/a']}\n  two: {image: a, volumes: ['pg:/a']", "both `db` and `two`"),
     ];
     let for_sync = [
+        ("x-wherry: {on_lost: wait}", "is to wait for a lost node"),
+        ("x-wherry: {lost_after: 5m}", "is to wait for a lost node"),
         ("network_mode: host", "no address of its own"),
         ("volumes: ['pg:/a', 'more:/b']", "also mounts `more`"),
         ("volumes: ['pg:/a', '/srv/dumps:/b']", "also mounts `/srv/dumps`"),

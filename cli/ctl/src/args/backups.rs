@@ -129,6 +129,9 @@ pub struct BackupRestoreArgs {
     /// The snapshot's id, or a prefix of the id [default: the newest snapshot of each volume]
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub snapshot: Option<String>,
+    /// Restore a PostgreSQL volume that has `backup.wal` to this time, such as '2026-01-31 10:41', or 10m for ten minutes ago
+    #[arg(long, value_name = "TIME", value_parser = crate::moment::parse_at)]
+    pub at: Option<crate::moment::Moment>,
     /// Restore the snapshots of this cluster, as shown by `ctl backup list` [default: the cluster's own]
     #[arg(long, value_name = "CLUSTER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub from: Option<String>,
@@ -237,6 +240,7 @@ EXAMPLES
   ctl backup restore shop               restore each volume's newest snapshot
   ctl backup restore shop/pgdata --snapshot 4f2a91c0 --to host-c
   ctl backup restore shop/pgdata --as staging/pgdata
+  ctl backup restore shop/pgdata --at '2026-01-31 10:41'
 
 Tasks keep running until the snapshot has been downloaded. On a new cluster,
 add the backup target, restore the volumes, and then run `ctl apply`.";

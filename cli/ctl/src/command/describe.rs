@@ -448,6 +448,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     page.field("Docker name", &volume.docker_name);
     page.field("Standby", volumes::last_copy(snapshot, &volume.standby));
     page.field("Backup", volumes::last_copy(snapshot, &volume.backup));
+    page.field("Log shipped", volumes::last_copy(snapshot, &volume.wal));
     page.field("Restore test", volumes::last_restore_test(snapshot, volume));
     page.field("Problems", Vec::from_iter(volumes::copy_problems(volume)).join("\n"));
     let of = |key: &v1::ServiceKey| {

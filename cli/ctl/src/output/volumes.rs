@@ -34,6 +34,12 @@ pub fn describe_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
 /// `40s ago on host-b`; empty for a volume without such copies.
 pub fn last_copy(snapshot: &v1::Snapshot, status: &Option<v1::CopyStatus>) -> String {
     let Some(status) = status else { return String::new() };
+    match status.in_sync {
+        Some(true) => return format!("in sync on {}", status.place),
+        Some(false) if status.place.is_empty() => return "not in sync".to_owned(),
+        Some(false) => return format!("not in sync on {}", status.place),
+        None => {}
+    }
     let mark = if status.outdated { " (outdated)" } else { "" };
     let empty = if status.empty { " (empty)" } else { "" };
     let taken = |at| format!("{} on {}{empty}{mark}", ago(snapshot.at_unix_ms, at), status.place);
@@ -54,12 +60,17 @@ pub fn last_restore_test(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String
 
 /// What is wrong with a volume's standby copy, backup and restore test.
 pub fn copy_problems(volume: &v1::Volume) -> impl Iterator<Item = String> {
-    [("standby copy", &volume.standby), ("backup", &volume.backup), ("restore test", &volume.restore_test)]
-        .into_iter()
-        .filter_map(|(what, status)| {
-            let problem = &status.as_ref()?.problem;
-            (!problem.is_empty()).then(|| one_line(&format!("{what} of {}: {problem}", title(volume))))
-        })
+    [
+        ("standby copy", &volume.standby),
+        ("backup", &volume.backup),
+        ("restore test", &volume.restore_test),
+        ("write-ahead log", &volume.wal),
+    ]
+    .into_iter()
+    .filter_map(|(what, status)| {
+        let problem = &status.as_ref()?.problem;
+        (!problem.is_empty()).then(|| one_line(&format!("{what} of {}: {problem}", title(volume))))
+    })
 }
 
 pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {

@@ -59,6 +59,10 @@ fn forget_backups(state: &mut State, name: &str) {
         let volume = Arc::make_mut(&mut state.volumes[&key]);
         (volume.backups, volume.restore_tests) = Default::default();
     }
+    let shipped = state.volumes().filter(|v| v.wal.chain.iter().any(|chain| chain.last.destination.target == name));
+    for key in Vec::from_iter(shipped.map(|volume| volume.key.clone())) {
+        Arc::make_mut(&mut state.volumes[&key]).wal.chain = None;
+    }
 }
 
 /// The call, the target's name and the detail for the audit; `None` for the leader's own changes.

@@ -97,6 +97,7 @@ fn follow_release(state: &State, present: &Project, spec: &mut ProjectSpec, to: 
         let mut policy = combine(state, &now, &wishes);
         if let Some((backup, last)) = policy.as_mut().and_then(|policy| policy.backup.as_mut()).zip(last) {
             backup.keep = keep_both(backup.keep, last.keep);
+            backup.wal_keep_ms = backup.wal_keep_ms.and(backup.wal_keep_ms.max(last.wal_keep_ms));
         }
         match policy {
             Some(policy) => spec.copies.insert(key.clone(), policy),

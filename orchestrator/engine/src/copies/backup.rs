@@ -57,21 +57,22 @@ pub(crate) fn keep_both(a: Retention, b: Retention) -> Retention {
 }
 
 /// The policy to back the group up by, if it is time. Content that no backup has is saved ahead of the schedule, and
-/// then no snapshot is removed: the replacement may have been a mistake.
+/// then no snapshot is removed: the replacement may have been a mistake. The same holds for a new chain of the log.
 pub(super) fn due_policy(
     state: &State,
     group: &Group,
     policy: BackupPolicy,
+    needs_base: bool,
     now: Time,
     wall: Wall,
 ) -> Option<BackupPolicy> {
     let mut volumes = group.volumes().iter();
     let is_scheduled = volumes.any(|v| is_due(&v.backups, &policy.schedule, due(state, v, &policy, wall), now, wall));
     let is_early = !is_scheduled
-        && group.is_outdated(CopyKind::Backup)
+        && (group.is_outdated(CopyKind::Backup) || needs_base)
         && group.volumes().iter().all(|volume| volume.backups.failure.is_none())
         && policy.before.iter().chain(&policy.after).all(|hook| is_ready_for(state, group, hook, now));
-    let keep = if group.is_outdated(CopyKind::Backup) { Retention::default() } else { policy.keep };
+    let keep = if group.is_outdated(CopyKind::Backup) || is_early { Retention::default() } else { policy.keep };
     let is_possible = || check_group(state, group, &policy.target).is_ok();
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
 }

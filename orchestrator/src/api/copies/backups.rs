@@ -7,6 +7,7 @@ use proto::syntax::is_docker_name;
 use proto::v1;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::Progressing;
@@ -64,15 +65,14 @@ pub(super) async fn list(
         }
     }
     let clusters = if call.is_restricted() { Clusters::Own } else { Clusters::All };
-    let lists = asked.iter().map(|one| api.copier.list(&one.target, one, clusters));
-    let answers = join_all(lists.map(|list| tokio::time::timeout(LIST_WITHIN, list))).await;
+    let deadline = Instant::now() + LIST_WITHIN;
+    let answers = join_all(asked.iter().map(|one| list_target(api, call, one, clusters, deadline))).await;
     let mut response = v1::ListBackupsResponse::default();
     for (v1::ListBackupsRequest { target: name, .. }, answer) in asked.iter().zip(answers) {
-        match answer.unwrap_or_else(|_| Err(Status::aborted("the backup storage did not respond in time"))) {
-            Ok(mut listed) => {
-                if call.is_restricted() {
-                    hide_namesakes(&state, &mut listed);
-                }
+        match answer {
+            Ok(listed) => {
+                response.spans.extend(listed.spans);
+                response.problems.extend(listed.problems);
                 response.backups.extend(listed.backups);
                 response.omitted += listed.omitted;
             }
@@ -82,10 +82,41 @@ pub(super) async fn list(
         }
     }
     response.problems.dedup();
+    response.spans.sort_by_key(|span| span.from_unix_ms);
     cut_list(&mut response, &request.snapshot);
     response.awaits_adoption =
         state.recovery().is_some_and(|recovery| !recovery.has_adopted_snapshots && !recovery.is_rehearsal);
     Ok(response)
+}
+
+/// The backups are listed even if the spans cannot be.
+async fn list_target(
+    api: &Api,
+    call: &CallContext,
+    asked: &v1::ListBackupsRequest,
+    clusters: Clusters,
+    deadline: Instant,
+) -> Result<v1::ListBackupsResponse, Status> {
+    let late = |_| Status::aborted("the backup storage did not respond in time");
+    let mut listed = timeout_at(deadline, api.copier.list(&asked.target, asked, clusters)).await.map_err(late)??;
+    if call.is_restricted() {
+        hide_namesakes(&api.present(), &mut listed);
+    }
+    if asked.without_spans {
+        return Ok(listed);
+    }
+    let spans = timeout_at(deadline, api.copier.spans(&listed.backups, &asked.project, clusters)).await;
+    match spans.map_err(late).flatten() {
+        Ok(spans) => {
+            listed.spans.extend(spans.into_iter().filter(|s| asked.volume.is_empty() || s.volume == asked.volume))
+        }
+        Err(why) => listed.problems.push(format!(
+            "the write-ahead logs in {} cannot be listed: {}",
+            asked.target,
+            why.message()
+        )),
+    }
+    Ok(listed)
 }
 
 /// A role is for a project's name, but gives no access to what another project of that name has left.
@@ -121,14 +152,27 @@ pub(super) async fn restore(api: &Api, call: &CallContext, request: v1::RestoreB
         if request.as_project.is_empty() { ("project", &request.project) } else { ("as_project", &request.as_project) };
     let (project, state): (ProjectName, _) = (parsed(field, name).map_err(invalid)?, api.state_for_copies().await?);
     let to = Some(&request.to_node).filter(|name| !name.is_empty()).map(|name| named(&state, name)).transpose()?;
-    let detail = format!("of project {} in {}", request.project, request.target);
+    if request.at_unix_ms.is_some() && request.volumes.len() != 1 {
+        return Err(wrong_field(
+            "at_unix_ms",
+            "can be used only with a single volume",
+            "specify which volume to restore",
+        ));
+    }
+    let at =
+        request.at_unix_ms.map(|at| i64::try_from(at).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok()));
+    let at = at.map(|at| at.ok_or_else(|| wrong_field("at_unix_ms", "is not a time", ""))).transpose()?;
+    let replayed = at.map(|at| format!(", replayed to {at:.3}")).unwrap_or_default();
+    let detail = format!("of project {} in {}{replayed}", request.project, request.target);
     api.audit_copy(call, project.as_str(), format!("backup/{:.8}", request.snapshot), detail).await?;
     api.with_progress(async move |api, progress| {
         let snapshot = progress.cancellable(api.copier.find(&request)).await?;
         let volumes = target_volumes(&api.present(), &project, &snapshot, &request)?;
         let names = Vec::from_iter(volumes.iter().map(|volume| format!("`{}`", volume.docker_name))).join(", ");
-        let node = Box::pin(api.copier.restore(Restore { snapshot, project, volumes, to }, &progress)).await?;
-        Ok(format!("restored {names} on {} from snapshot {:.8}", api.present().node_name(node), request.snapshot))
+        let order = Restore { snapshot, project, volumes, to, at_unix_ms: request.at_unix_ms };
+        let node = Box::pin(api.copier.restore(order, &progress)).await?;
+        let host = api.present().node_name(node);
+        Ok(format!("restored {names} on {host} from snapshot {:.8}{replayed}", request.snapshot))
     })
 }
 

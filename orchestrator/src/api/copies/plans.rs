@@ -69,6 +69,7 @@ impl Api {
             project: asked.project.clone(),
             volume: asked.volume.clone(),
             snapshot: asked.snapshot.clone().unwrap_or_default(),
+            without_spans: true,
             ..Default::default()
         };
         let (listed, mut browser) = (backups::list(self, call, list).await?, Browser::default());

@@ -5,7 +5,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{CopyPolicy, DependencyCondition, Mount, MountSource, ProjectSpec, ServiceSpec, is_database_directory};
+use super::{
+    CopyPolicy, DependencyCondition, Failover, Mount, MountSource, OnLost, ProjectSpec, ServiceSpec,
+    is_database_directory,
+};
 use crate::id::ServiceName;
 use crate::label;
 
@@ -187,6 +190,11 @@ fn of_follower(name: &ServiceName, service: &ServiceSpec, key: &str) -> Option<O
     if !service.container.isolation.is_on_bridge() {
         let why = format!("`{name}` has no address of its own, at which a follower could reach it");
         return Some((why, "remove `network_mode` from the service"));
+    }
+    let Failover { on_lost, lost_after_ms } = service.failover;
+    if on_lost == Some(OnLost::Wait) || on_lost.is_none() && lost_after_ms.is_some() {
+        let why = format!("`{name}` is to wait for a lost node, but a copy that is in sync takes over at once");
+        return Some((why, "remove `on_lost` and `lost_after` from the service"));
     }
     let mut data = service.container.mounts.iter().filter_map(|mount| mount.volume().or(mount.data_path()));
     let other = data.find(|other| *other != key && !service.is_shared_storage(other))?;

@@ -2,6 +2,7 @@
 
 use proto::copies::{origin, short_id};
 use proto::v1::{self, BackupProvenance};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::args::{BackupListArgs, Format};
@@ -12,7 +13,14 @@ use crate::output::json::{CopyStatus, Cron, List};
 use crate::output::size::with_unit;
 use crate::output::table::{Table, one_line};
 use crate::session::Session;
-use crate::time::{age_since, ago, now_ms, rfc3339};
+use crate::time::{age, age_since, ago, now_ms, rfc3339};
+
+#[derive(Serialize)]
+struct WithSpans {
+    #[serde(flatten)]
+    list: List<Value>,
+    spans: Vec<Value>,
+}
 
 pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> Result<Exit, Failure> {
     let (subject, format) = (args.subject.clone().unwrap_or_default(), args.output.format);
@@ -24,12 +32,21 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
         json!({
             "name": b.id, "target": b.target, "taken_at": rfc3339(b.at_unix_ms), "project": b.project,
             "volumes": b.volumes, "bytes": b.bytes, "cluster": b.cluster, "before_empty_start": b.before_empty_start,
-            "origin": origin(b), "provenance": provenance(b), "contents": b.contents, "empty": b.bytes == 0,
+            "origin": origin(b), "provenance": provenance(b.provenance()), "contents": b.contents, "empty": b.bytes == 0,
             "of_earlier_project": b.of_earlier_project, "unconfirmed": b.unconfirmed,
         })
     };
     let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
-    print(session, format, &list, &table(&listed.backups, format == Format::Wide))?;
+    let span = |s: &v1::RestorableSpan| {
+        json!({
+            "project": s.project, "volume": s.volume, "target": s.target, "origin": s.origin,
+            "provenance": provenance(s.provenance()), "of_earlier_project": s.of_earlier_project,
+            "from": rfc3339(s.from_unix_ms), "until": rfc3339(s.until_unix_ms),
+        })
+    };
+    let list = WithSpans { list, spans: listed.spans.iter().map(span).collect() };
+    let tables = [table(&listed.backups, format == Format::Wide), span_table(&listed.spans)];
+    print(session, format, &list, &list.list.items, &tables)?;
     let ctl = session.ctl();
     session.terminal.notes((listed.omitted > 0).then(|| {
         format!(
@@ -56,8 +73,39 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
     Ok(Exit::Done)
 }
 
-fn provenance(backup: &v1::BackupSnapshot) -> &'static str {
-    match backup.provenance() {
+/// With the offset, so that `--at` reads it as the same time anywhere.
+pub(super) fn local_time(unix_ms: u64) -> String {
+    crate::moment::in_zone(unix_ms, &jiff::tz::TimeZone::system()).unwrap_or_else(|| unix_ms.to_string())
+}
+
+/// `spans` are sorted by time.
+fn span_table(spans: &[v1::RestorableSpan]) -> Table {
+    let mut table = Table::new(&["VOLUME", "TARGET", "RESTORABLE FROM", "UNTIL", "NOTE"]);
+    let mut spans = Vec::from_iter(spans);
+    spans.sort_by_key(|span| (&span.project, &span.volume));
+    for (at, span) in spans.iter().enumerate() {
+        let is_same = |s: &&&v1::RestorableSpan| {
+            (&s.project, &s.volume, &s.origin) == (&span.project, &span.volume, &span.origin)
+        };
+        let gap_ms = spans[..at].iter().rfind(is_same).and_then(|s| span.from_unix_ms.checked_sub(s.until_unix_ms));
+        let notes = [
+            gap_ms.map(|gap_ms| format!("after a gap of {}", age(gap_ms))),
+            (span.provenance() != BackupProvenance::Own).then(|| format!("cluster {}", span.origin)),
+            span.of_earlier_project.then(|| "earlier project".to_owned()),
+        ];
+        table.row(vec![
+            format!("{}/{}", span.project, span.volume).into(),
+            span.target.as_str().into(),
+            local_time(span.from_unix_ms).into(),
+            local_time(span.until_unix_ms).into(),
+            Vec::from_iter(notes.into_iter().flatten()).join(", ").into(),
+        ]);
+    }
+    table
+}
+
+fn provenance(provenance: BackupProvenance) -> &'static str {
+    match provenance {
         BackupProvenance::Unspecified => "",
         BackupProvenance::Own => "own",
         BackupProvenance::Inherited => "inherited",
@@ -121,12 +169,19 @@ pub(super) async fn targets(session: &mut Session, format: Format) -> Result<Exi
             session.ctl()
         ));
     }
-    print(session, format, &list, &table).map(|()| Exit::Done)
+    print(session, format, &list, &list.items, &[table]).map(|()| Exit::Done)
 }
 
-fn print(session: &mut Session, format: Format, list: &List<Value>, table: &Table) -> Result<(), Failure> {
+fn print(
+    session: &mut Session,
+    format: Format,
+    list: &impl Serialize,
+    items: &[Value],
+    tables: &[Table],
+) -> Result<(), Failure> {
     let width = format.width(session.terminal.width);
-    let names = list.items.iter().filter_map(|item| item["name"].as_str()).map(one_line);
-    let text = format.render(list, names, || if table.is_empty() { String::new() } else { table.render(width) });
+    let names = items.iter().filter_map(|item| item["name"].as_str()).map(one_line);
+    let tables = tables.iter().filter(|table| !table.is_empty()).map(|table| table.render(width));
+    let text = format.render(list, names, || Vec::from_iter(tables).join("\n"));
     Ok(session.terminal.print(&text)?)
 }

@@ -2,11 +2,11 @@
 
 use proto::copies::choice::{Operator, Refusal, choose};
 use proto::copies::restore::{self, Restore};
-use proto::copies::short_id;
+use proto::copies::{moment, short_id};
 use proto::hint::CommandLine;
 use proto::v1::{self, BackupSnapshot};
 
-use super::list::table;
+use super::list::{local_time, table};
 use crate::args::BackupRestoreArgs;
 use crate::client::copies::CopyCall;
 use crate::command::delete::agree;
@@ -16,21 +16,38 @@ use crate::exit::{Exit, Failure};
 use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Result<Exit, Failure> {
+    let at_unix_ms = crate::moment::unix_ms(&args.at);
+    if at_unix_ms.is_some() && args.subject.volume.is_empty() {
+        let failure = Failure::usage("--at works with only one volume, which holds a PostgreSQL database");
+        return Err(failure.hint(format!("specify it, such as {}/pgdata", args.subject.project)));
+    }
+    session.terminal.notes(args.at.as_ref().and_then(|at| at.note.clone()));
     let client = session.client().await?;
     let before = client.snapshot("", 0).await?;
     let to_node = args.to.as_deref().map(|name| ready_node(name, &before)).transpose()?.unwrap_or_default().id;
     let snapshot = args.snapshot.clone().unwrap_or_default();
-    let listed =
-        client.call(v1::ListBackupsRequest { snapshot, ..args.subject.list_request(args.target.as_deref()) }).await?;
-    let asked = v1::PlanRestoreRequest {
+    let list = args.subject.list_request(args.target.as_deref());
+    let listed = client.call(v1::ListBackupsRequest { snapshot, without_spans: at_unix_ms.is_none(), ..list }).await?;
+    let mut asked = v1::PlanRestoreRequest {
         project: args.subject.project.clone(),
         volume: args.subject.volume.clone(),
         snapshot: args.snapshot.clone(),
         from: args.from.clone(),
     };
-    let chosen = choose(session, &asked, &listed, &before).map_err(failure_of)?;
+    // A server that would ignore the time lists no spans, so it is never asked to restore.
+    let chosen = match at_unix_ms {
+        Some(at) => {
+            let base = moment::choose(&asked, at, &listed, local_time).map_err(failure_of)?;
+            asked.snapshot = Some(base.id.clone());
+            vec![base]
+        }
+        None => choose(session, &asked, &listed, &before).map_err(failure_of)?,
+    };
     let (project, keys) = destination(args, &chosen)?;
     session.terminal.say(table(&chosen, false).render(None).trim_end());
+    if let Some(at) = at_unix_ms {
+        session.terminal.say(&format!("The write-ahead log is then replayed up to {}.", local_time(at)));
+    }
     let planned = Restore { asked: &asked, chosen: &chosen, cluster: &before, is_in_place: args.rename.is_none() };
     for warning in planned
         .warnings(&listed.backups)
@@ -45,13 +62,15 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
             to_node: to_node.clone(),
             as_project: rename.project.clone(),
             as_volume: rename.volume.clone(),
+            at_unix_ms,
             ..restore::request(one)
         };
         let restored = follow(session, &client, CopyCall::Restore(request)).await;
         let later = chosen[index + 1..].iter().flat_map(|later| later.volumes.keys());
         restored.map_err(|failure| failure.lines(later.map(|key| format!("{project}/{key} was not restored"))))?;
     }
-    if let Some(warning) = planned.warning_afterwards(&session.ctl()) {
+    // After a restore to a time, the cluster takes a new backup by itself.
+    if let Some(warning) = planned.warning_afterwards(&session.ctl()).filter(|_| at_unix_ms.is_none()) {
         warn(session, &warning);
     }
     if !before.projects.iter().any(|known| known.name == project) {

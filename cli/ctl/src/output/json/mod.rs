@@ -220,6 +220,8 @@ pub struct Volume {
     backup: Option<CopyStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restore_test: Option<CopyStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wal: Option<CopyStatus>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -453,6 +455,7 @@ impl From<&v1::Volume> for Volume {
             standby: v.standby.as_ref().map(CopyStatus::from),
             backup: v.backup.as_ref().map(CopyStatus::from),
             restore_test: v.restore_test.as_ref().map(CopyStatus::from),
+            wal: v.wal.as_ref().map(CopyStatus::from),
             created_at: rfc3339(v.created_at_unix_ms),
         }
     }

@@ -75,7 +75,7 @@ export function problemsOf(snapshot) {
 
 /** @param {Api.Snapshot} snapshot @param {Api.Alert} alert @param {Api.Service} [subject] @returns {Problem} */
 function ofAlert(snapshot, alert, subject) {
-  const isOfData = /^(standby|backup|restore-test)-/.test(alert.kind);
+  const isOfData = /^(standby|backup|restore-test|wal)-/.test(alert.kind);
   // Servers up to 0.4.0 name the service only as the subject.
   const service = alert.service ? findService(snapshot, alert.service) : isOfData ? undefined : subject;
   let address = "#/hosts";
@@ -134,9 +134,9 @@ function ofRoute({ name, urls, service, state, cause, next }) {
 }
 
 /** @param {Api.Volume} volume @returns {Problem[]} */
-function ofVolume({ project, name, state, standby, backup, restore_test: test }) {
+function ofVolume({ project, name, state, standby, backup, restore_test: test, wal }) {
   const id = `${project}/${name}`;
-  const cause = standby?.problem || backup?.problem || test?.problem || "";
+  const cause = standby?.problem || backup?.problem || test?.problem || wal?.problem || "";
   const shared = { id, cause, project, command: "ctl volume list", address: "#/volumes" };
   if (state === "missing") return [{ ...shared, state, summary: `volume ${id} is missing` }];
   return cause ? [{ ...shared, state: "warning", summary: `a copy of volume ${id} has a problem` }] : [];

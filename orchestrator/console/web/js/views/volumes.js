@@ -2,17 +2,19 @@
 
 import { volumeActions } from "../actions/data.js";
 import { h } from "../core/dom.js";
-import { bytes } from "../core/format.js";
+import { bytes, dateAndTime } from "../core/format.js";
 import { query } from "../data/query.js";
 import { findNode, worstFirst } from "../data/states.js";
 import { searched, searchField } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
-import { empty, gaps, heading, lines, notice } from "../ui/layout.js";
+import { empty, gaps, heading, lines, notice, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
 import { age, aside, hostLink, serviceLink, state } from "../ui/text.js";
 
 /** Measuring walks through all files, so it is done rarely. */
 const MEASURE_EVERY_MS = 5 * 60_000;
+/** Listing has a node read each backup target. */
+const LIST_EVERY_MS = 60_000;
 
 /** @param {Api.Volume} volume */
 const keyOf = (volume) => `${volume.node} ${volume.project} ${volume.docker_name}`;
@@ -26,7 +28,12 @@ export function open({ signal }) {
     everyMs: MEASURE_EVERY_MS,
     followsChanges: false,
   });
+  /** @type {Query<Api.ListBackupsResponse> | undefined} */
+  let backups;
   return (snapshot) => {
+    if (snapshot.volumes.some((volume) => volume.wal)) {
+      backups ??= query("Copies/ListBackups", {}, signal, { everyMs: LIST_EVERY_MS, followsChanges: false });
+    }
     const listed = measured.value?.volumes ?? [];
     const sizes = new Map(listed.map((volume) => [keyOf(volume), volume.size]));
     const volumes = [...snapshot.volumes, ...listed.filter((volume) => volume.state === "unmanaged")].map((volume) => ({
@@ -59,10 +66,35 @@ export function open({ signal }) {
         none: empty("No volumes yet", "A volume appears here when a service first mounts it."),
       }),
       shown.map(problemsOfCopies),
+      backups && restorableTimes(backups),
       gaps(measured.error ? [`Sizes could not be measured: ${measured.error}`] : measured.value?.problems),
     ];
   };
 }
+
+/** @param {Query<Api.ListBackupsResponse>} backups */
+const restorableTimes = ({ value, error }) =>
+  section("Times that can be restored", [
+    value &&
+      table({
+        name: "Times that can be restored",
+        rows: value.spans,
+        key: (span) => `${span.target} ${span.origin} ${span.project}/${span.volume} ${span.from_unix_ms}`,
+        columns: {
+          Volume: (span) => [
+            `${span.project}/${span.volume}`,
+            span.provenance === "BACKUP_PROVENANCE_FOREIGN" && aside(`cluster ${span.origin}`),
+            span.of_earlier_project && aside("earlier project"),
+          ],
+          From: (span) => dateAndTime(Number(span.from_unix_ms)),
+          Until: (span) => dateAndTime(Number(span.until_unix_ms)),
+          Target: (span) => span.target,
+        },
+        none: empty("None yet", "The first backup has to finish, and the log after it has to be shipped."),
+      }),
+    h("p.muted", "To restore, run ", h("code", "ctl backup restore PROJECT/VOLUME --at TIME"), "."),
+    gaps(error ? [`The backups could not be listed: ${error}`] : value?.problems),
+  ]);
 
 /** @param {Api.Snapshot} snapshot @param {Api.Volume} volume */
 function users(snapshot, volume) {
@@ -76,7 +108,8 @@ function users(snapshot, volume) {
 /** @param {Api.CopyStatus | undefined} copy */
 function lastCopy(copy) {
   if (!copy) return h("span.muted", "not set up");
-  const taken = age(copy.taken_at_unix_ms) ?? "none yet";
+  const sync = copy.in_sync ? "in sync" : "not in sync";
+  const taken = copy.in_sync === undefined ? (age(copy.taken_at_unix_ms) ?? "none yet") : sync;
   return [
     h("span.state", { class: copy.problem && "warn" }, copy.problem && icon("warn"), taken),
     copy.empty && aside("empty"),
@@ -89,6 +122,6 @@ function lastCopy(copy) {
  * @param {Api.Volume} volume
  */
 const problemsOfCopies = (volume) =>
-  [volume.standby, volume.backup, volume.restore_test].map(
+  [volume.standby, volume.backup, volume.restore_test, volume.wal].map(
     (copy) => copy?.problem && notice(`${nameOf(volume)}: ${copy.problem}`),
   );

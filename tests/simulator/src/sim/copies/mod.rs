@@ -11,6 +11,7 @@
 mod promises;
 mod reverts;
 mod troubles;
+mod wal;
 mod work;
 
 use agent::engine::{Action, Step};
@@ -70,6 +71,7 @@ pub struct CopyWorld {
     /// Since when the cluster has listed a standby copy that its node, which is up, lacks.
     lying_since: Option<u64>,
     disks: reverts::Disks,
+    archive: wal::Archive,
     entries: u64,
     seen: Seen<Trouble>,
     trace: Trace,
@@ -100,6 +102,7 @@ impl Simulated for CopyWorld {
             expected: Contents::new(),
             lying_since: None,
             disks: Default::default(),
+            archive: wal::Archive::of(seed),
             entries: 0,
             seen: Seen::default(),
             trace,
@@ -139,6 +142,7 @@ impl CopyWorld {
             FEATURE_COPY_CHECKS,
             FEATURE_RESTIC,
             FEATURE_MARKS,
+            proto::node::FEATURE_WAL,
         ];
         for id in Vec::from_iter(self.hosts.iter().map(|host| host.id)) {
             let info =

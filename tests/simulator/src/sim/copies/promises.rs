@@ -31,6 +31,7 @@ impl CopyWorld {
 
     pub(super) fn check_tick(&mut self) -> Result<(), String> {
         self.check_no_false_alarm()?;
+        self.check_chains()?;
         // Every release that works asks for both copies of what it mounts, and the others are rolled back to one.
         let running = self.state.tasks().filter(|task| task.is_wanted() && task.status.phase == Phase::Running);
         for volume in running.flat_map(|task| self.state.volumes_of(task)).filter(|volume| volume.is_live()) {
@@ -80,6 +81,7 @@ impl CopyWorld {
             let is_saved = self.snapshots.iter().any(|snapshot| snapshot.get(&volume.docker_name) == Some(&content));
             match self.standby_of(volume) == Some(content) {
                 false => Some(format!("no standby copy has content {content} of {title}")),
+                true if self.lacks_span(volume) => Some(format!("{title} cannot be restored to a time")),
                 true => (volume.backups.last_good.is_some() && !is_saved)
                     .then(|| format!("no backup has content {content} of {title}")),
             }

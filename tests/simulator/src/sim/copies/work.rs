@@ -84,6 +84,7 @@ impl CopyWorld {
                         Source::Standby { mirror: found.mirror, is_automatic: true },
                     ));
                 }
+                Work::Wal(group, what) => self.work_on_wal(&group, what),
                 Work::TestRestore(..) | Work::SaveState(_) => {}
             }
         }
@@ -142,6 +143,7 @@ impl CopyWorld {
             }
             None => {
                 self.snapshots.push(contents);
+                self.note_bases(&group);
                 CopyPlace::Target(TARGET.to_owned())
             }
         });

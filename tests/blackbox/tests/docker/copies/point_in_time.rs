@@ -1,0 +1,254 @@
+//! PostgreSQL on a single server is restored to any moment: in place, under another name, on a new cluster and by hand.
+
+use std::hash::{BuildHasher, RandomState};
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
+
+use jiff::Timestamp;
+use serde_json::Value;
+use tests_blackbox::docker::commits::{Commits, READ_ALL};
+use tests_blackbox::docker::engine_kind::Engines;
+use tests_blackbox::docker::host::Host;
+use tests_blackbox::docker::netns::Netns;
+use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::docker::{amount, postgres};
+
+use super::setup::{NEVER, number, status, with_local_target};
+use crate::data::setup::until_says;
+
+const RESTIC: &str = "export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD_FILE=$PWD/password;";
+const START: &str = "pg_ctl start -w -o '-k /tmp' >&2 && psql -h /tmp -U postgres -Atc";
+
+struct Database {
+    host: Host,
+    major: u64,
+    commits: Commits,
+}
+
+fn prepare(host: &mut Host, major: u64) {
+    host.engine.resize(2048);
+    host.engine.load_image(&postgres::image(major));
+}
+
+fn apply(host: &Host, major: u64, schedule: &str, more: &str) {
+    let (image, mount, environment) = (postgres::image(major), postgres::mount(major), postgres::ENVIRONMENT);
+    let manifest = format!(
+        "name: p
+services:
+  db:
+    image: {image}
+    environment: {environment}
+    volumes: ['data:{mount}']
+    healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 2s, start_period: 2m}}
+volumes:
+  data: {{x-wherry: {{max_pause: 10s, backup: {{schedule: '{schedule}', to: far, wal: 1h, {more}}}}}}}
+"
+    );
+    host.write("compose.yaml", &manifest);
+    host.ok("DOCKER_HOST=unix://$PWD/none ctl apply");
+}
+
+/// The task's own namespace, and the database's address in it.
+fn client(host: &Host) -> (Netns, SocketAddr) {
+    (host.task("p-db-1").net, ([127, 0, 0, 1], 5432).into())
+}
+
+fn list(host: &Host) -> Value {
+    serde_json::from_str(&host.ok("ctl backup list p/data -o json")).expect("JSON")
+}
+
+fn spans(host: &Host) -> Vec<[Timestamp; 2]> {
+    let span = |span: &Value| ["from", "until"].map(|end| span[end].as_str().expect("a text").parse().expect("a time"));
+    list(host)["spans"].as_array().expect("a list").iter().map(span).collect()
+}
+
+/// In whole milliseconds, as ctl takes it.
+fn now() -> Timestamp {
+    Timestamp::from_millisecond(Timestamp::now().as_millisecond()).expect("a time")
+}
+
+impl Database {
+    /// Returns once the first backup, which nobody has asked for, can be restored to a time.
+    fn start(major: u64) -> Database {
+        let host = with_local_target(Engines::Mixed.kind(major as usize % 3), |host| prepare(host, major));
+        apply(&host, major, NEVER, "");
+        let (net, to) = client(&host);
+        let database = Database { commits: Commits::create(&net, to), host, major };
+        database.until_shipped(now());
+        database
+    }
+
+    fn until_shipped(&self, moment: Timestamp) {
+        let is_shipped = || spans(&self.host).last().is_some_and(|[_, until]| *until >= moment);
+        // This is much cheaper than a list of the repository.
+        let recorded = || status(&self.host, "wal")["taken_at"].as_str().and_then(|at| at.parse().ok());
+        eventually("the log is shipped by itself", || recorded() >= Some(moment));
+        eventually("it can be restored", is_shipped);
+    }
+
+    fn sql(&self, sql: &str) -> Vec<String> {
+        let (net, to) = client(&self.host);
+        postgres::query(&net, to, sql).expect("the query works")
+    }
+
+    /// Commits some rows, with a change of segment among them, and returns a moment in their midst.
+    fn write(&self) -> Timestamp {
+        let (net, to) = client(&self.host);
+        let _writer = self.commits.writer(&net, to, Duration::from_secs(30));
+        let some = || (0..10).for_each(|_| _ = self.commits.until_next());
+        some();
+        self.sql("select pg_switch_wal()");
+        some();
+        let moment = now();
+        some();
+        moment
+    }
+
+    /// `source` is a volume or a directory.
+    fn rows_in(&self, source: &str) -> String {
+        let (image, mount) = (postgres::image(self.major), postgres::mount(self.major));
+        let run = format!("docker run --rm --network none -u postgres -v {source}:{mount} --entrypoint sh {image}");
+        self.host.ok(&format!("{run} -c \"{START} '{READ_ALL}'\""))
+    }
+
+    fn assert_restores(&self, moment: Timestamp) {
+        self.host.ok(&format!("ctl backup restore p/data --at {moment} --as copy"));
+        self.commits.assert_as_of(moment.into(), &self.rows_in("p_copy"));
+        self.host.ok("docker volume rm p_copy");
+    }
+}
+
+#[test]
+fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
+    let database = Database::start(18);
+    let host = &database.host;
+    let (from, (net, to)) = (now().as_millisecond(), client(host));
+    let writer = database.commits.writer(&net, to, Duration::from_secs(30));
+    database.write();
+    host.ok("ctl backup run p");
+    let before_mistake = database.write();
+    drop(writer);
+    let until = now().as_millisecond();
+    database.sql("drop table commits");
+    host.ok("ctl backup run p");
+    for round in 0..amount("WHERRY_MOMENTS", 2) {
+        let offset = RandomState::new().hash_one(round) % (until - from) as u64;
+        database.assert_restores(Timestamp::from_millisecond(from + offset as i64).expect("a time"));
+    }
+
+    let running = host.running_containers();
+    for outside in ["1h", "2099-01-01"] {
+        host.refuses(&format!("ctl backup restore p/data --at {outside}"), "it can be restored from 20");
+    }
+    assert_eq!(host.running_containers(), running);
+
+    println!("{}", host.ok(&format!("ctl backup restore p/data --at {before_mistake} 2>&1")));
+    database.commits.assert_as_of(before_mistake.into(), &database.sql(READ_ALL).join("\n"));
+    // The restored data begins a history of its own, and the earlier one stays.
+    database.sql("truncate commits");
+    let emptied = now();
+    database.until_shipped(emptied);
+    let [_, [_, newest]] = spans(host)[..] else { panic!("{}", list(host)) };
+    println!("{}", host.ok("ctl backup list p | tee /dev/stderr | grep 'after a gap of'"));
+    host.ok(&format!("ctl backup restore p/data --at {newest} --as empty"));
+    assert_eq!(database.rows_in("p_empty"), "");
+    database.assert_restores(before_mistake);
+    assert!(!host.ok("ctl get alerts -o json").contains("wal-"));
+}
+
+#[test]
+fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
+    let database = Database::start(15);
+    let (old, (net, to)) = (&database.host, client(&database.host));
+    let (writer, began) = (database.commits.writer(&net, to, Duration::from_secs(30)), now());
+    database.until_shipped(began);
+    let moment = database.write();
+    // The worst moment is just before a pass.
+    let shipped = || spans(old)[0][1];
+    database.until_shipped(moment);
+    let due = shipped() + Duration::from_secs(28);
+    eventually("the next pass is near", || Timestamp::now() > due);
+    let lost_at = SystemTime::now();
+    old.end("agent", rustix::process::Signal::KILL);
+    drop(writer);
+
+    let guide = std::fs::read_to_string(format!("{}/../docs/guides/point-in-time.md", tests_blackbox::TESTS_DIR));
+    let by_hand =
+        guide.expect("the guide").split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).map(String::from);
+    old.ok(&format!(
+        "{RESTIC} base=$(restic snapshots --json --tag wherry | jq '.[0]'); snapshot=$(jq -r .id <<<$base)
+        chain=$(grep -oP 'wal-base=p_data=\\K\\w+' <<<$base) time='{}' volume=p_data image={} mount={}
+        mkdir data/by-hand; cd data/by-hand\n{}",
+        moment.strftime("%F %T%.3f+00"),
+        postgres::image(15),
+        postgres::mount(15),
+        by_hand.expect("its script"),
+    ));
+    database.commits.assert_as_of(moment.into(), &database.rows_in("$PWD/data/by-hand/p_data"));
+
+    let mut new = Host::bare(Engines::Mixed.kind(1));
+    new.allow = "host-paths";
+    prepare(&mut new, 15);
+    new.init();
+    new.write("repository.tar.b64", &old.ok("tar c password repository | base64"));
+    new.ok("base64 -d repository.tar.b64 | tar x; ctl backup target add far $PWD/repository --password-file password");
+    let [[_, until]] = spans(&new)[..] else { panic!("{}", list(&new)) };
+    let lost = lost_at.duration_since(until.into()).unwrap_or_default();
+    assert!(lost < Duration::from_secs(60), "the last {lost:?} are lost");
+    new.ok(&format!("ctl backup restore p/data --at {until}"));
+    apply(&new, 15, NEVER, "");
+    let (net, to) = client(&new);
+    database.commits.assert_as_of(until.into(), &postgres::query(&net, to, READ_ALL).expect("rows").join("\n"));
+}
+
+#[test]
+fn a_test_replays_the_log_and_a_missing_part_is_refused() {
+    let database = Database::start(15);
+    let host = &database.host;
+    let early = database.write();
+    // Only the log has this table.
+    database.sql("create table late ()");
+    let check = format!("test: {{schedule: '{NEVER}', check: {{user: postgres, command: \"{START} 'table late'\"}}}}");
+    apply(host, 15, NEVER, &check);
+    assert_eq!(host.ok("ctl backup test p"), "the restore test passed for p/data from far");
+
+    // `keep` spares the first backup, which the span needs.
+    let first = list(host)["items"][0]["name"].clone();
+    apply(host, 15, "*/5 * * * * *", "keep: {last: 1}");
+    eventually("there are more backups", || list(host)["items"].as_array().is_some_and(|items| items.len() > 2));
+    apply(host, 15, NEVER, "");
+    assert_eq!(list(host)["items"][0]["name"], first);
+
+    // Each round fills a window, so that each has a piece of its own.
+    let [missing, _] = [(); 2].map(|()| {
+        (0..4).for_each(|_| drop(database.sql("select txid_current(); select pg_switch_wal()")));
+        let moment = database.write();
+        host.ok("ctl backup test p");
+        moment
+    });
+    let late = database.write();
+    host.ok("ctl backup test p");
+    let pieces =
+        "restic snapshots --no-lock --json --tag wherry-wal | jq -r 'sort_by(.time)[] | [.id] + .tags | join(\" \")'";
+    let pieces = host.ok(&format!("{RESTIC} {pieces}"));
+    let tag = |piece: &str, name: &str| piece.split(' ').find_map(|tag| tag.strip_prefix(name)?.parse::<i64>().ok());
+    let is_after = |piece: &&str| tag(piece, "wal-until=") >= Some(missing.as_millisecond());
+    let windows = Vec::from_iter(pieces.lines().filter(is_after).map(|piece| tag(piece, "wal-from=")));
+    let window = *windows.iter().find(|from| **from != windows[0]).expect("a second window");
+    let doomed = pieces.lines().filter(|piece| tag(piece, "wal-from=") == window).map(|piece| &piece[..64]);
+    let doomed = Vec::from_iter(doomed).join(" ");
+    eventually("the repository is not locked", || host.sh(&format!("{RESTIC} restic forget {doomed}")).exit == 0);
+
+    let running = host.running_containers();
+    host.refuses(&format!("ctl backup restore p/data --at {late}"), "cannot be restored to");
+    host.refuses("ctl backup test p", "does not reach from this snapshot to the present");
+    assert_eq!(host.running_containers(), running);
+    database.assert_restores(early);
+
+    // A backup closes the gap. The retention follows it, and leaves one piece of each window.
+    host.ok("ctl backup run p");
+    assert_eq!(spans(host).len(), 2);
+    let count = format!("{RESTIC} restic snapshots --no-lock --json --tag wherry-wal | jq length");
+    eventually("superseded pieces are removed", || number(&host.ok(&count)) <= 5);
+    until_says(host, "ctl why p/db", "the log was last shipped");
+}
