@@ -7,10 +7,12 @@
 //! `engine_kind` says which Docker a private engine is. `quorum` is three hosts that are all servers.
 //! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
 //! `snapshot` rolls hosts back and clones them, and `clock` gives them a wrong wall clock.
+//! `postgres` is a client of that database, and `commits` records what it has acknowledged.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
 pub mod clock;
 pub mod cluster;
+pub mod commits;
 pub mod daemon;
 pub mod dev;
 pub mod dns;
@@ -22,6 +24,7 @@ pub mod host;
 pub mod laptop;
 pub mod load;
 pub mod netns;
+pub mod postgres;
 pub mod private_engine;
 pub mod proxy;
 pub mod quorum;

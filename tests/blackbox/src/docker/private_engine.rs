@@ -53,6 +53,18 @@ pub struct PrivateEngine {
     has_default_bridge: bool,
 }
 
+/// Processes that are stopped until this is dropped.
+#[derive(Debug)]
+pub struct Frozen(Vec<Pid>);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        for pid in self.0.iter().filter(|pid| process_state(**pid) == Some('T')) {
+            let _ = kill_process(*pid, Signal::CONT);
+        }
+    }
+}
+
 // === impl PrivateEngine ===
 
 impl PrivateEngine {
@@ -342,6 +354,30 @@ impl PrivateEngine {
         assert!(self.attempt(&["version"]).is_err(), "a loss counts only if it happened");
     }
 
+    /// Starts its daemons again after `destroy`.
+    #[track_caller]
+    pub fn boot(&mut self) {
+        for mut daemon in self.child.take().into_iter().chain(self.companions.drain(..)) {
+            daemon.wait().expect("it has ended");
+        }
+        self.start_containerd();
+        self.begin();
+    }
+
+    /// Stops every process of its host, also those in containers. The host's kernel still answers.
+    pub fn freeze(&self) -> Frozen {
+        let mut frozen = Vec::new();
+        let mut found = self.processes();
+        while let Some(pid) = found.pop() {
+            if !frozen.contains(&pid) && kill_process(pid, Signal::STOP).is_ok() {
+                frozen.push(pid);
+                found.extend(children(pid));
+            }
+        }
+        until_true("the engine is paused", || process_state(self.process()) == Some('T'));
+        Frozen(frozen)
+    }
+
     fn wait(&mut self) {
         let mut child = self.child.take().expect("it was started");
         until_true("the engine has ended", || child.try_wait().is_ok_and(|ended| ended.is_some()));
@@ -460,8 +496,8 @@ fn process_state(pid: Pid) -> Option<char> {
 }
 
 fn children(pid: Pid) -> Vec<Pid> {
-    let path = format!("/proc/{0}/task/{0}/children", pid.as_raw_nonzero());
-    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let threads = std::fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero())).into_iter().flatten().flatten();
+    let text = String::from_iter(threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("children"))));
     text.split_whitespace().filter_map(|word| word.parse().ok().and_then(Pid::from_raw)).collect()
 }
 

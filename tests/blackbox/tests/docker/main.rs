@@ -40,6 +40,7 @@ mod shop;
 mod snapshots;
 mod sources;
 mod stack;
+mod sync_standby;
 mod torture;
 mod traces;
 mod tutorial;
