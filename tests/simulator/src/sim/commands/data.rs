@@ -111,7 +111,7 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         }
         22 if draw.range(0, 1) == 0 => CopyChange::Doubted { set },
         22 => CopyChange::Reverted { set, newer: draw.maybe(700, || mirror.clone()) },
-        23 if draw.is_odd() => CopyChange::ForgottenSetAside {
+        23 if draw.flip() => CopyChange::ForgottenSetAside {
             node: mirror.node,
             project: draw.maybe(700, || set.project),
             previous: warnings,
