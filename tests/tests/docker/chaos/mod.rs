@@ -5,6 +5,7 @@
 
 mod assumptions;
 mod clients;
+mod database;
 mod deploys;
 mod faults;
 mod fencing;
