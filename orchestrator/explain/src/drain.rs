@@ -28,6 +28,9 @@ pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
         let fate = match service.is_global() {
             _ if !state.is_node_up(node) => Err(super::task(state, task).reason),
             _ if !task.is_wanted() || service.removing || service.is_stopped() => Ok((None, "is stopping".to_owned())),
+            _ if service.is_follower() => {
+                Ok((None, "is a follower: it stops, and another node gets a new one".to_owned()))
+            }
             _ if service.is_one_off() => Ok((None, "is a one-off task: the drain waits for it to finish".to_owned())),
             true if all.iter().any(|other| other.stays) => {
                 Err("the service is global, so this task stops only after all other tasks have left the node"

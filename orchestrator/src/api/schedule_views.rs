@@ -35,6 +35,7 @@ pub(super) fn copy_status(status: CopyStatus) -> v1::CopyStatus {
         pause_ms: copy.map_or(0, |copy| copy.pause_ms),
         outdated: status.is_outdated,
         empty: copy.is_some_and(|copy| copy.is_empty_snapshot()),
+        in_sync: status.in_sync,
         place: status.place,
         problem: status.problem.unwrap_or_default(),
     }

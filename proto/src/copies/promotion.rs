@@ -9,11 +9,15 @@ use crate::v1;
 pub fn confirmation(cluster: &v1::Snapshot, volume: &v1::Volume, called: &str) -> Option<v1::Confirmation> {
     let copy = volume.standby.as_ref()?;
     let (place, at) = (&copy.place, copy.taken_at_unix_ms?);
-    let loss = format!(
-        "the standby copy on {place} is {} old. If you switch to it, the data written since then will be missing. The \
-         original volume {called} is not deleted",
-        age(cluster.at_unix_ms.saturating_sub(at))
-    );
+    let lacks = match copy.in_sync {
+        Some(true) => "is in sync, so it has every acknowledged commit".to_owned(),
+        Some(false) => "is not in sync. If you switch to it, the commits that it lacks will be missing".to_owned(),
+        None => format!(
+            "is {} old. If you switch to it, the data written since then will be missing",
+            age(cluster.at_unix_ms.saturating_sub(at))
+        ),
+    };
+    let loss = format!("the standby copy on {place} {lacks}. The original volume {called} is not deleted");
     let is_outdated = |other: &&v1::Volume| {
         let is_same_copy = |copy: &v1::CopyStatus| copy.place == *place && copy.taken_at_unix_ms == Some(at);
         other.project == volume.project

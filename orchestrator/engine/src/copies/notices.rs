@@ -200,3 +200,27 @@ fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &S
     all.add(NoticeKind::Reminder, fence);
     all.add(NoticeKind::CopyProblem, partial.into_iter().chain(alone));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto_model::spec::{BackupPolicy, StandbyPolicy, SyncKind};
+
+    fn policy(sync: Option<SyncKind>, wal_days: Option<u64>) -> CopyPolicy {
+        let backup = BackupPolicy { wal_keep_ms: wal_days.map(|days| days * 86_400_000), ..BackupPolicy::default() };
+        let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync });
+        CopyPolicy { standby, backup: Some(backup), max_pause_ms: None }
+    }
+
+    #[test]
+    fn an_apply_says_once_which_protection_of_a_database_ends_or_has_yet_to_begin() {
+        let (both, plain) = (policy(Some(SyncKind::Postgres), Some(7)), policy(None, None));
+        assert_eq!([weakened("pg", &both, &plain).len(), begun("pg", Some(&plain), &both).len()], [2, 2]);
+        assert_eq!([weakened("pg", &both, &both).len(), begun("pg", Some(&both), &both).len()], [0, 0]);
+        assert_eq!([weakened("pg", &plain, &both).len(), begun("pg", None, &plain).len()], [0, 0]);
+        assert_eq!(
+            weakened("pg", &policy(None, Some(7)), &policy(None, Some(2))),
+            ["the write-ahead log of volume `pg` is kept for 2d instead of 7d"]
+        );
+    }
+}

@@ -115,6 +115,9 @@ const OF_COPIES: &[Family<v1::CopyStatus>] = &[
     ("wherry_copy_ok", "0 if the latest backup or standby copy failed or is overdue.", |c| c.problem.is_empty().into()),
 ];
 
+const OF_SYNC: &[Family<v1::CopyStatus>] =
+    &[("wherry_standby_in_sync", "1 if the standby copy has every acknowledged commit.", |c| c.in_sync().into())];
+
 const OF_RESTORE_TESTS: &[Family<v1::CopyStatus>] = &[
     (
         "wherry_restore_test_last_success_timestamp_seconds",
@@ -135,8 +138,13 @@ pub(super) fn copies(volumes: &[v1::Volume], targets: &[v1::BackupTarget]) -> St
     let tested = volumes
         .iter()
         .filter_map(|v| Some((Labels::of("project", &v.project).and("volume", &v.name), v.restore_test.as_ref()?)));
+    let synced = volumes.iter().filter_map(|v| {
+        let standby = v.standby.as_ref().filter(|standby| standby.in_sync.is_some())?;
+        Some((Labels::of("project", &v.project).and("volume", &v.name), standby))
+    });
     render(OF_COPIES, of_volumes.chain(of_state).filter_map(|(labels, status)| Some((labels, status.as_ref()?))))
         + &render(OF_RESTORE_TESTS, tested)
+        + &render(OF_SYNC, synced)
 }
 
 const OF_EXPORTS: &[Family<v1::ExportSummary>] = &[

@@ -63,6 +63,8 @@ pub struct CopyStatus {
     problem: String,
     outdated: bool,
     empty: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    in_sync: Option<bool>,
 }
 
 impl From<&v1::Service> for Job {
@@ -115,7 +117,17 @@ impl From<runs::Run<'_>> for Run {
 
 impl From<&v1::CopyStatus> for CopyStatus {
     fn from(status: &v1::CopyStatus) -> CopyStatus {
-        let v1::CopyStatus { place, taken_at_unix_ms, bytes, pause_ms, problem, outdated, empty } = status.clone();
-        CopyStatus { place, taken_at: taken_at_unix_ms.and_then(rfc3339), bytes, pause_ms, problem, outdated, empty }
+        let v1::CopyStatus { place, taken_at_unix_ms, bytes, pause_ms, problem, outdated, empty, in_sync } =
+            status.clone();
+        CopyStatus {
+            place,
+            taken_at: taken_at_unix_ms.and_then(rfc3339),
+            bytes,
+            pause_ms,
+            problem,
+            outdated,
+            empty,
+            in_sync,
+        }
     }
 }
