@@ -27,3 +27,4 @@ mod rewinds_sim;
 mod scaling_sim;
 mod scenarios;
 mod sim;
+mod sync_sim;
