@@ -28,7 +28,7 @@ fn other_projects_cannot_reach_the_follower(cluster: &Cluster) {
         let neighbour = host.task(&host.ok("docker ps --format '{{.Names}}' -f name=other-all"));
         assert!(neighbour.net.is_cut_from(follower) && neighbour.net.is_cut_from(primary));
     }
-    first.ok("ctl delete other --yes");
+    first.ok("ctl delete project other --yes");
 }
 
 fn the_password_shows_nowhere(cluster: &Cluster) {
@@ -86,7 +86,7 @@ fn backups_commit_by_themselves(cluster: &Cluster, commits: &Commits, settings: 
         assert_commits_alone(host, container);
         commits.assert_as_of(moment, &host.ok(&format!("docker exec {container} psql -Atc '{READ_ALL}'")));
     }
-    first.ok("ctl preview remove pr-1 -p shop; ctl delete q --yes");
+    first.ok("ctl preview remove pr-1 -p shop; ctl delete project q --yes");
 
     // The old follower has this table, and must not be taken for a copy of the restored data.
     query(&cluster.switch, port_of(0), "create table later ()").expect("it is created");
