@@ -14,6 +14,8 @@ use crate::concurrency::{ConcurrencyLimit, Permit};
 /// The permits of a node at each end, and how many of them one project may have.
 const SMALL_PERMITS: (usize, usize) = (16, 8);
 const LARGE_PERMITS: (usize, usize) = (2, 1);
+/// Each of these runs restic, which takes about 100 MB.
+const LOG_PERMITS: (usize, usize) = (4, 2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
@@ -21,6 +23,8 @@ pub enum End {
     Receiver,
     /// Both ends of a backup with hooks. It waits only for its own project, so that no project waits for another's hook.
     Hooked,
+    /// The upload of a database's log.
+    Log,
 }
 
 /// Each kind of pass has its own permits.
@@ -43,6 +47,11 @@ impl PassLimits {
         let (of_node, of_project) = if pass.size == Size::Large { LARGE_PERMITS } else { SMALL_PERMITS };
         let of_node = if end == End::Hooked { Semaphore::MAX_PERMITS } else { of_node };
         unless_cancelled(cancel, self.0.take((end, pass), project, of_project, of_node)).await
+    }
+
+    pub async fn take_for_log(&self, project: &str, cancel: &CancellationToken) -> Result<Permit> {
+        let (kind, (of_node, of_project)) = ((End::Log, Pass { size: Size::Small, is_first: false }), LOG_PERMITS);
+        unless_cancelled(cancel, self.0.take(kind, project, of_project, of_node)).await
     }
 }
 
@@ -85,6 +94,13 @@ mod tests {
         let (limits, cancel) = (PassLimits::default(), CancellationToken::new());
         let held = ["a", "b", "c", "a"].map(|name| limits.take(End::Hooked, LARGE, name, &cancel).now_or_never());
         assert_eq!(held.each_ref().map(Option::is_some), [true, true, true, false]);
+    }
+
+    #[tokio::test]
+    async fn one_project_cannot_take_all_permits_for_logs() {
+        let (limits, cancel) = (PassLimits::default(), CancellationToken::new());
+        let held = ["a", "a", "a", "b", "c", "d"].map(|name| limits.take_for_log(name, &cancel).now_or_never());
+        assert_eq!(held.each_ref().map(Option::is_some), [true, true, false, true, true, false]);
     }
 
     #[tokio::test]

@@ -59,6 +59,18 @@ pub struct ScratchContainer<'a> {
     pub volumes: &'a BTreeMap<String, PathBuf>,
 }
 
+/// A container for one command that has no network, no capabilities, and nothing to write to but its mounts.
+#[derive(Debug, Clone)]
+pub struct IsolatedContainer {
+    pub image: String,
+    /// `None` for the engine's default.
+    pub runtime: Option<String>,
+    pub command: Vec<String>,
+    pub user: String,
+    /// Each path on the host, and where the container has it.
+    pub mounts: Vec<(PathBuf, &'static str)>,
+}
+
 #[async_trait]
 pub trait ProcessControl: Send + Sync {
     async fn resize(&self, size: TerminalSize) -> Result<(), RuntimeError>;
@@ -89,6 +101,10 @@ pub trait ContainerAccess: Send + Sync {
     fn pauses(&self) -> &Pauses;
     /// Returns its id.
     async fn create_scratch(&self, identity: &Identity, wanted: &ScratchContainer<'_>) -> Result<String, RuntimeError>;
+    /// The container's OCI runtime, such as a sandbox. `None` if it is the ordinary one.
+    async fn special_runtime(&self, container: &str) -> Result<Option<String>, RuntimeError>;
+    /// Returns its id, for `remove_scratch`.
+    async fn create_isolated(&self, identity: &Identity, wanted: &IsolatedContainer) -> Result<String, RuntimeError>;
     /// Also kills it, and removes its anonymous volumes.
     async fn remove_scratch(&self, id: &str) -> Result<(), RuntimeError>;
     /// Renames the containers of a Docker Compose project, switches their restart policy off, and stops them,

@@ -25,7 +25,6 @@ use crate::engine::model::wal::{Position, Shipment, WalChange};
 const FORGOTTEN_AT_ONCE: usize = 1_000;
 /// A node's words go into State.
 const DIGEST_MAX_BYTES: usize = 64;
-const SET_BACK_MS: u64 = 2_000;
 /// How long an operator's command waits for a pass that it can do without.
 const PASS_AWAITED: Duration = Duration::from_secs(60);
 
@@ -126,11 +125,7 @@ impl Copier {
             })?;
         let broken = (chain.is_some() && shipped.chain != ship.chain).then(|| short(&shipped.broken));
         let (end, until) = (Position { system_id, timeline, lsn, digest }, Wall(shipped.until_unix_ms));
-        // A replay stops at the first commit after its time, so it would never get past those from before the jump.
-        let is_set_back = chain.is_some_and(|chain| until.0.saturating_add(SET_BACK_MS) < chain.last.until.0);
-        let broken = broken.or_else(|| is_set_back.then(|| "the clock of the database's host was set back".to_owned()));
-        let chain = if broken.is_some() { ship.next_chain } else { shipped.chain };
-        let shipment = Shipment { chain, destination, began, from_lsn: shipped.from_lsn, end, until };
+        let shipment = Shipment { chain: shipped.chain, destination, began, from_lsn: shipped.from_lsn, end, until };
         Ok(WalChange::Shipped { shipment, broken })
     }
 

@@ -23,8 +23,10 @@ const FOREIGN: &[&str] = &[
     "failed to prepare extraction snapshot", "does not exist: not found", "context canceled", "exit code: 137",
     "--mount=", "--from", "dockerfile parse error", "unknown ",
     // restic.
-    "NO_CONFIG", "NO_BUCKET", "no such file", "does not exist", "already locked", "wrong password",
+    "NO_CONFIG", "NO_BUCKET", "no such file", "does not exist", "LOCKED", "wrong password",
     "wrong password or no key found", " returned error, retrying after ", "restic ",
+    // PostgreSQL's messages in a replay, and its history of timelines.
+    "consistent recovery state reached at ", "recovery stopping before ", "no recovery target specified",
     // The kernel and firewalls.
     " kB", "frozen 1", "char: ", "goto ", "### tuple ### ", "target: ACCEPT",
     r#"port="{port}" protocol="{protocol}" accept"#,

@@ -18,10 +18,11 @@ use tokio_util::sync::CancellationToken;
 use super::step::{AGENT_TOO_OLD, CopyError, LeaderStream, Result, blocking, problem, unless_cancelled};
 use super::storage::{Mirror, Purpose, Storage, check_file_name, create_dir, save};
 use super::swap::{DirectoryId, sync};
-pub(super) use process::Limits;
-use process::{NO_BUCKET, Options, Restic};
+pub(super) use process::{Limits, Restic};
+use process::{NO_BUCKET, Options};
 pub use program::Program;
 use snapshots::exclusive;
+pub(super) use snapshots::{forget_pieces, save_piece};
 
 const NO_CONFIG: &str = "unable to open config file";
 
@@ -54,8 +55,11 @@ pub(super) async fn perform(
         Command::Restore(wanted) => {
             let mirror = storage.open(name, Purpose::Other, cancel).await?;
             mirror.claim(owner).await?;
-            restore(&restic, &mirror, &wanted).await?;
+            restore(&restic, &mirror, &wanted, async { Ok(()) }).await?;
         }
+        Command::WalShip(_) => return Err(problem(AGENT_TOO_OLD)),
+        Command::WalList(wanted) => result = snapshots::list_pieces(&restic, &wanted).await?,
+        Command::WalForget(old) => forget_pieces(&restic, &old.snapshots).await?,
         Command::Check(check) => {
             restic.run(&["unlock"], restic.quick()).await?;
             restic.run(if check.read_data { &["check", "--read-data"] } else { &["check"] }, exclusive()).await?;
@@ -105,15 +109,32 @@ async fn spool(mut inputs: mpsc::Receiver<Input>, dir: &Path, name: &str, cancel
     }
 }
 
-async fn restore(restic: &Restic, mirror: &Mirror, wanted: &ResticRestore) -> Result<()> {
+/// The mirror counts as whole only after `finish` has succeeded.
+pub(super) async fn restore(
+    restic: &Restic,
+    mirror: &Mirror,
+    wanted: &ResticRestore,
+    finish: impl Future<Output = Result<()>>,
+) -> Result<()> {
     wanted.directories.iter().chain([&wanted.snapshot]).try_for_each(|name| check_file_name(name))?;
     mirror.clear().await?;
-    if let Err(error) = download(restic, &mirror.restored(), wanted).await {
+    let restored = async {
+        download(restic, &mirror.restored(), wanted).await?;
+        finish.await
+    };
+    if let Err(error) = Box::pin(restored).await {
         // If this fails too, a sweep removes the rest.
         let _ = mirror.clear().await;
         return Err(error);
     }
     save(mirror.restored_mark(), &wanted.generation).await
+}
+
+pub(super) async fn download_piece(restic: &Restic, snapshot: &str, dir: &Path) -> Result<()> {
+    check_file_name(snapshot)?;
+    create_dir(dir)?;
+    let options = Options { dir: Some(dir), fills_disk: true, ..Options::default() };
+    restic.run(&["restore", snapshot, "--no-lock", "--verify", "--target=."], options).await.map(drop)
 }
 
 async fn download(restic: &Restic, dir: &Path, wanted: &ResticRestore) -> Result<()> {

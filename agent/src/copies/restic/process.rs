@@ -36,6 +36,7 @@ const INHERITED: [&str; 8] =
     ["PATH", "HOME", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// Prefixes of variables that would choose other code, another repository or another password.
 const RESERVED: [&str; 4] = ["PATH", "LD_", "RESTIC_PASSWORD", "RESTIC_REPOSITORY"];
+pub const LOCKED: &str = "already locked";
 /// Newer versions retry for a quarter of an hour after this.
 pub const NO_BUCKET: &str = "bucket does not exist";
 
@@ -124,7 +125,7 @@ impl Restic {
         let begun = Instant::now();
         loop {
             let outcome = Box::pin(self.run_once(words, options)).await?;
-            let is_locked = outcome.failure.as_ref().is_some_and(|why| why.contains("already locked"));
+            let is_locked = outcome.failure.as_ref().is_some_and(|why| why.contains(LOCKED));
             if !is_locked || begun.elapsed() >= options.lock_patience {
                 return Ok(outcome);
             }

@@ -1,24 +1,28 @@
 //! Makes, lists and removes the snapshots of a repository.
 
-use proto::v1::{MirrorResult, ResticBackup, ResticFilter, ResticSnapshot, Retention};
+use proto::v1::{MirrorResult, ResticBackup, ResticFilter, ResticSnapshot, Retention, WalList};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use super::process::{Options, Outcome, Restic};
+use super::process::{LOCKED, Options, Outcome, Restic};
 use crate::copies::step::{Result, problem};
 use crate::copies::storage::check_file_name;
 
 const TAG: &str = "--tag=wherry";
+/// The pieces of a write-ahead log have this tag instead, so that no version takes them for backups.
+const PIECE_TAG: &str = "--tag=wherry-wal";
 const LIST_MAX: usize = 5_000;
+const PIECES_LISTED_MAX: usize = 3_000;
 /// Of the older snapshots that are listed all the same.
 const OLDER_MAX: usize = 1_000;
 /// Bounds the length of a command line. The next backup removes more.
 const FORGET_MAX: usize = 1_000;
 /// Another node may be pruning. A lock that a dead host has left is stale after 30 minutes.
 const BACKUP_LOCK_PATIENCE: Duration = Duration::from_secs(900);
+const PIECE_LOCK_PATIENCE: Duration = Duration::from_secs(240);
 const EXCLUSIVE_LOCK_PATIENCE: Duration = Duration::from_secs(60);
 /// Less than a day, so that each nightly backup prunes.
 const PRUNE_EVERY: Duration = Duration::from_secs(22 * 3600);
@@ -62,6 +66,15 @@ pub async fn list(restic: &Restic, filter: &ResticFilter) -> Result<MirrorResult
     Ok(MirrorResult { omitted: (count - snapshots.len()) as u64, snapshots, ..MirrorResult::default() })
 }
 
+pub async fn list_pieces(restic: &Restic, wanted: &WalList) -> Result<MirrorResult> {
+    let selector = if wanted.tag.is_empty() { PIECE_TAG.to_owned() } else { format!("{PIECE_TAG},{}", wanted.tag) };
+    // There can be thousands, and a new node has none in its cache.
+    let found = find(restic, &selector, Options::default()).await?.into_iter().map(|(_, snapshot)| snapshot);
+    let mut found = found.filter(|snapshot| snapshot.at_unix_ms >= wanted.since_unix_ms);
+    let snapshots = Vec::from_iter(found.by_ref().take(PIECES_LISTED_MAX));
+    Ok(MirrorResult { snapshots, omitted: found.count() as u64, ..MirrorResult::default() })
+}
+
 /// Keeps the newest snapshots, those with the id that is asked for, and the newest one of each series.
 fn cut(oldest_first: Vec<(String, ResticSnapshot)>, id_prefix: &str) -> Vec<ResticSnapshot> {
     let (mut series_seen, mut kept) = (BTreeSet::new(), Vec::new());
@@ -88,11 +101,8 @@ async fn find(restic: &Restic, selector: &str, options: Options<'_>) -> Result<V
 
 /// Saves the entries of `dir` as the top level of a snapshot, and then applies the retention.
 pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Result<MirrorResult> {
-    if backup.series.is_empty() || backup.tags.iter().any(|tag| tag.contains(',')) {
-        return Err(problem("Wherry chose an invalid series name or tag for this backup; report this bug"));
-    }
     restic.run(&["unlock", "--cleanup-cache"], restic.quick()).await?;
-    let summary = save(restic, dir, backup).await?;
+    let summary = save(restic, dir, &[TAG], &backup.series, &backup.tags, BACKUP_LOCK_PATIENCE).await?;
     let found = find(restic, &summary.snapshot_id, Options::default()).await?;
     let snapshots = Vec::from_iter(found.into_iter().map(|(_, snapshot)| snapshot));
     let [made] = &snapshots[..] else { return Err(problem("restic cannot find the snapshot it saved; try again")) };
@@ -102,15 +112,47 @@ pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Resul
     Ok(MirrorResult { snapshots, warnings, bytes, sent_bytes, ..MirrorResult::default() })
 }
 
-async fn save(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Result<Summary> {
+/// Returns the snapshot's id. It usually runs restic only once, because it is called every few seconds.
+pub async fn save_piece(restic: &Restic, dir: &Path, series: &str, tags: &[String]) -> Result<String> {
+    // Without `--force`, restic reads every snapshot to find a parent.
+    let attempt = |patience| save(restic, dir, &[PIECE_TAG, "--force"], series, tags, patience);
+    let saved = match attempt(Duration::ZERO).await {
+        Err(why) if why.to_string().contains(LOCKED) => {
+            restic.run(&["unlock"], restic.quick()).await?;
+            attempt(PIECE_LOCK_PATIENCE).await
+        }
+        other => other,
+    };
+    saved.map(|summary| summary.snapshot_id)
+}
+
+pub async fn forget_pieces(restic: &Restic, ids: &[String]) -> Result<()> {
+    ids.iter().try_for_each(|id| check_file_name(id))?;
+    restic.run(&["unlock"], restic.quick()).await?;
+    forget(restic, Vec::from_iter(ids.iter().map(String::as_str).take(FORGET_MAX))).await
+}
+
+/// `flags` begins with the tag of the snapshot's kind.
+async fn save(
+    restic: &Restic,
+    dir: &Path,
+    flags: &[&str],
+    series: &str,
+    tags: &[String],
+    lock_patience: Duration,
+) -> Result<Summary> {
+    if series.is_empty() || tags.iter().any(|tag| tag.contains(',')) {
+        return Err(problem("Wherry chose an invalid series name or tag for this backup; report this bug"));
+    }
     let names = std::fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<Result<Vec<_>>>()?;
     names.sort();
-    let mut words = vec!["backup", "--json", "--host", &backup.series, TAG];
-    words.extend(backup.tags.iter().filter(|tag| *tag != "wherry").flat_map(|tag| ["--tag", tag]));
+    let mut words = [&["backup", "--json", "--host", series], flags].concat();
+    let others = tags.iter().filter(|tag| ![TAG, PIECE_TAG].contains(&&*format!("--tag={tag}")));
+    words.extend(others.flat_map(|tag| ["--tag", tag]));
     words.push("--");
     words.extend(names.iter().map(String::as_str));
-    let options = Options { dir: Some(dir), lock_patience: BACKUP_LOCK_PATIENCE, ..Options::default() };
+    let options = Options { dir: Some(dir), lock_patience, ..Options::default() };
     let Outcome { output, failure } = restic.attempt(&words, options).await?;
     let summary = parse::<Summary>(&output);
     let Some(why) = failure else { return summary };
@@ -142,9 +184,13 @@ async fn remove_old(restic: &Restic, backup: &ResticBackup, made: &str) -> Resul
             .iter()
             .flat_map(|group| group.remove.iter().flatten())
             .map(|one| &*one.id)
-            .filter(|id| *id != made)
+            .filter(|id| *id != made && !backup.spared.iter().any(|spared| spared == id))
             .take(FORGET_MAX),
     );
+    forget(restic, old).await
+}
+
+async fn forget(restic: &Restic, old: Vec<&str>) -> Result<()> {
     if old.is_empty() {
         return Ok(());
     }

@@ -2,12 +2,14 @@
 
 use proto::streams::Input;
 use proto::v1::restic_step::Command;
-use proto::v1::{MirrorResult, Repository, ResticBackup, ResticCheck, ResticRestore, ResticStep, Retention};
+use proto::v1::{
+    MirrorResult, Repository, ResticBackup, ResticCheck, ResticRestore, ResticStep, Retention, WalForget, WalList,
+};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use super::*;
-use crate::copies::restic::{Limits, init_timeout, perform};
+use crate::copies::restic::{Limits, Restic, init_timeout, perform, save_piece};
 use crate::copies::step::{LeaderStream, Result};
 
 /// With a node's limits, other tests and builds starve restic's key derivation until the deadline passes.
@@ -36,6 +38,7 @@ fn backup(series: &str, file_name: &str) -> Command {
         tags,
         generation: GENERATION,
         adopted_series: Vec::new(),
+        spared: Vec::new(),
     })
 }
 
@@ -81,7 +84,7 @@ async fn a_backup_replaces_older_ones_of_its_series_and_is_restored() {
 
     let restore = |second: &str| {
         let (snapshot, directories) = (made.snapshots[0].id.clone(), vec!["a".into(), second.into()]);
-        run(dir, Command::Restore(ResticRestore { snapshot, directories, generation: 9, seed_bytes: 0 }))
+        run(dir, Command::Restore(ResticRestore { snapshot, directories, generation: 9, ..Default::default() }))
     };
     assert_fails(restore("absent").await, "has no volume `absent`");
     assert!(!data.exists());
@@ -110,4 +113,29 @@ async fn a_snapshot_from_the_future_takes_no_place_of_the_retention() {
     assert!(ahead.output().unwrap().status.success());
     assert_eq!(run(dir, two).await.unwrap().warnings, [""; 0]);
     assert_eq!(run(dir, Command::List(true)).await.unwrap().snapshots.len(), 3);
+}
+
+#[tokio::test]
+async fn pieces_of_a_log_are_no_backups_and_their_base_is_spared() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let data = filled(&storage_in(dir)).await.restored();
+    run(dir, Command::Init(true)).await.unwrap();
+    let base = run(dir, backup("shop", "")).await.unwrap().snapshots.remove(0);
+    let location = dir.join("repository").display().to_string();
+    let repository = Repository { location, password: "sesame".into(), ..Default::default() };
+    let (leader, cancel) = (tokio::sync::mpsc::channel(1).0, CancellationToken::new());
+    let restic = Restic::new(&storage_in(dir), repository, LIMITS, leader, &cancel).await.unwrap();
+    save_piece(&restic, &data, "shop", &["wherry-wal".into(), "project=shop".into()]).await.unwrap();
+
+    let Command::Backup(usual) = backup("shop", "") else { unreachable!() };
+    let made = run(dir, Command::Backup(ResticBackup { spared: vec![base.id.clone()], ..usual })).await.unwrap();
+    assert_eq!(run(dir, Command::List(true)).await.unwrap().snapshots, [&[base][..], &made.snapshots].concat());
+    let pieces = async || {
+        let wanted = WalList { tag: "project=shop".into(), since_unix_ms: 0 };
+        run(dir, Command::WalList(wanted)).await.unwrap().snapshots
+    };
+    let [piece] = &pieces().await[..] else { panic!("the retention has removed the piece") };
+    run(dir, Command::WalForget(WalForget { snapshots: vec![piece.id.clone()] })).await.unwrap();
+    assert_eq!(pieces().await, []);
 }

@@ -20,7 +20,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::io::ReaderStream;
 
 use super::super::access::{
-    AttachedProcess, ByteStream, ContainerAccess, PathKind, ProcessControl, ProcessOutput, ScratchContainer, VolumeUser,
+    AttachedProcess, ByteStream, ContainerAccess, IsolatedContainer, PathKind, ProcessControl, ProcessOutput,
+    ScratchContainer, VolumeUser,
 };
 use super::super::pauses::Pauses;
 use super::super::sealed::SealedValues;
@@ -143,6 +144,14 @@ impl ContainerAccess for DockerRuntime {
 
     async fn create_scratch(&self, identity: &Identity, wanted: &ScratchContainer<'_>) -> Result<String, RuntimeError> {
         Box::pin(self.scratch_created(identity, wanted)).await
+    }
+
+    async fn special_runtime(&self, container: &str) -> Result<Option<String>, RuntimeError> {
+        Box::pin(self.special_runtime_of(container)).await
+    }
+
+    async fn create_isolated(&self, identity: &Identity, wanted: &IsolatedContainer) -> Result<String, RuntimeError> {
+        Box::pin(self.isolated_created(identity, wanted)).await
     }
 
     async fn remove_scratch(&self, id: &str) -> Result<(), RuntimeError> {

@@ -25,7 +25,7 @@ pub(super) const REMOVE: &str = "remove a container";
 const START: &str = "start a container";
 const RENAME: &str = "rename a container";
 const LIST: &str = "list containers";
-const INSPECT: &str = "inspect a container";
+pub(super) const INSPECT: &str = "inspect a container";
 /// Concurrent inspect calls during a list.
 const INSPECTIONS: usize = 8;
 /// Polling interval for changes that Docker does not signal.

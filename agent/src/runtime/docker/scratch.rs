@@ -1,4 +1,4 @@
-//! The containers of restore tests.
+//! The containers of restore tests, and those that replay a database's log.
 
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
@@ -7,10 +7,11 @@ use proto::needs::DEFAULT_CAPABILITIES;
 use proto::revision::Wall;
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
+use std::path::PathBuf;
 
-use super::super::access::ScratchContainer;
+use super::super::access::{IsolatedContainer, ScratchContainer};
 use super::super::{Identity, RuntimeError};
-use super::containers::{CREATE, REMOVE};
+use super::containers::{CREATE, INSPECT, REMOVE};
 use super::failure::Object;
 use super::{DockerRuntime, gone_is_fine, plain};
 
@@ -43,6 +44,12 @@ const INHERITED: [&str; 24] = [
 ];
 /// If memory runs out, the kernel should kill the check rather than a service.
 const OOM_SCORE_ADJ: i64 = 900;
+/// The service may not exist yet, so an isolated container cannot inherit its limits.
+const ISOLATED_MEMORY_BYTES: u64 = 1 << 30;
+const ISOLATED_PIDS: u64 = 64;
+const ISOLATED_CPU_SHARES: u64 = 256;
+/// What Docker and Podman report for a container that has asked for none.
+const ORDINARY_RUNTIMES: [&str; 3] = ["", "runc", "oci"];
 
 impl DockerRuntime {
     pub(super) async fn scratch_created(
@@ -57,6 +64,29 @@ impl DockerRuntime {
         let body =
             create_body(identity, wanted, &model).map_err(|cause| RuntimeError::Nonsense { call: CREATE, cause })?;
         let name = Some(format!("wherry-restore-test-{:.12}-{}", wanted.model, proto::peer::now_ms()));
+        let options = CreateContainerOptions { name, ..CreateContainerOptions::default() };
+        let create = |docker: bollard::Docker| async move { docker.create_container(Some(options), body).await };
+        Ok(self.call(CREATE, thing, self.deadlines().make, create).await?.id)
+    }
+
+    pub(super) async fn special_runtime_of(&self, id: &str) -> Result<Option<String>, RuntimeError> {
+        let (path, thing) = (format!("/containers/{}/json", plain::encode(id)), Object::Container(id));
+        let found: Value =
+            self.call(INSPECT, thing, self.deadlines().look, |_| plain::get(self.socket_path(), &path)).await?;
+        Ok(found["HostConfig"]["Runtime"].as_str().filter(|name| !ORDINARY_RUNTIMES.contains(name)).map(str::to_owned))
+    }
+
+    pub(super) async fn isolated_created(
+        &self,
+        identity: &Identity,
+        wanted: &IsolatedContainer,
+    ) -> Result<String, RuntimeError> {
+        let (path, thing) = (format!("/images/{}/json", plain::encode(&wanted.image)), Object::Image(&wanted.image));
+        let image: Value =
+            self.call(CREATE, thing, self.deadlines().look, |_| plain::get(self.socket_path(), &path)).await?;
+        let body =
+            isolated_body(identity, wanted, &image).map_err(|cause| RuntimeError::Nonsense { call: CREATE, cause })?;
+        let name = Some(format!("wherry-replay-{:016x}", getrandom::u64().unwrap_or(proto::peer::now_ms())));
         let options = CreateContainerOptions { name, ..CreateContainerOptions::default() };
         let create = |docker: bollard::Docker| async move { docker.create_container(Some(options), body).await };
         Ok(self.call(CREATE, thing, self.deadlines().make, create).await?.id)
@@ -120,11 +150,6 @@ fn create_body(
     });
     host.extend(own.as_object().cloned().unwrap_or_default());
     let config = &model["Config"];
-    // Docker adds the image's labels, and an image from `docker commit` has those of a task.
-    let inherited =
-        config["Labels"].as_object().into_iter().flat_map(Map::keys).filter(|key| key.starts_with("wherry."));
-    let mut labels: HashMap<&str, String> = inherited.map(|key| (key.as_str(), String::new())).collect();
-    labels.extend([(label::CLUSTER, identity.cluster.to_string()), (label::RESTORE_TEST, identity.node.to_string())]);
     let body = json!({
         "Image": model["Image"],
         "Env": config["Env"],
@@ -132,10 +157,46 @@ fn create_body(
         "User": wanted.user.as_deref().or(config["User"].as_str()),
         "Entrypoint": wanted.command,
         "Healthcheck": {"Test": ["NONE"]},
-        "Labels": labels,
+        "Labels": labels(identity, config),
         "HostConfig": host,
     });
     serde_json::from_value(body).map_err(|error| error.to_string())
+}
+
+/// `image` is Docker's description of the image.
+fn isolated_body(
+    identity: &Identity,
+    wanted: &IsolatedContainer,
+    image: &Value,
+) -> Result<ContainerCreateBody, String> {
+    let bind = |(source, target): &(PathBuf, &str)| match source.to_str().filter(|source| !source.contains(':')) {
+        Some(source) => Ok(format!("{source}:{target}:z")),
+        None => Err(format!("Docker cannot mount the path {source:?}")),
+    };
+    let body = json!({
+        "Image": wanted.image,
+        "User": wanted.user,
+        "WorkingDir": "/",
+        "Entrypoint": wanted.command,
+        "Healthcheck": {"Test": ["NONE"]},
+        "Labels": labels(identity, &image["Config"]),
+        "HostConfig": {
+            "Binds": wanted.mounts.iter().map(bind).collect::<Result<Vec<_>, _>>()?,
+            "NetworkMode": "none", "LogConfig": {"Type": "none"}, "OomScoreAdj": OOM_SCORE_ADJ,
+            "Runtime": wanted.runtime, "CapDrop": ["ALL"], "SecurityOpt": ["no-new-privileges"], "ReadonlyRootfs": true,
+            "Memory": ISOLATED_MEMORY_BYTES, "PidsLimit": ISOLATED_PIDS, "CpuShares": ISOLATED_CPU_SHARES,
+        },
+    });
+    serde_json::from_value(body).map_err(|error| error.to_string())
+}
+
+fn labels<'a>(identity: &Identity, config: &'a Value) -> HashMap<&'a str, String> {
+    // Docker adds the image's labels, and an image from `docker commit` has those of a task.
+    let inherited =
+        config["Labels"].as_object().into_iter().flat_map(Map::keys).filter(|key| key.starts_with("wherry."));
+    let mut labels: HashMap<&str, String> = inherited.map(|key| (key.as_str(), String::new())).collect();
+    labels.extend([(label::CLUSTER, identity.cluster.to_string()), (label::RESTORE_TEST, identity.node.to_string())]);
+    labels
 }
 
 #[cfg(test)]
