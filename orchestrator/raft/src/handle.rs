@@ -173,6 +173,7 @@ impl RaftHandle {
         };
         tokio::select! {
             cause = self.0.fault.wait() => RaftError::Fatal { cause },
+            () = self.0.receiver.other_history.cancelled() => RaftError::OtherHistory,
             stopped = core_stopped => match (self.0.fault.cause(), stopped) {
                 (Some(cause), _) => RaftError::Fatal { cause },
                 (None, Some(openraft::error::Fatal::Stopped)) => RaftError::Stopped,

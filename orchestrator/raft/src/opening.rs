@@ -156,8 +156,14 @@ impl RaftHandle {
         let follow = leadership::follow(raft.clone(), state.clone(), options.clock.clone(), leading);
         let pauses = pause.follow(raft.metrics(), options.timing);
         let heard = LastContact::now();
-        let receiver =
-            PeerReceiver { id, raft: raft.clone(), log: store.reach(), heard: heard.clone(), timing: options.timing };
+        let receiver = PeerReceiver {
+            id,
+            raft: raft.clone(),
+            log: store.reach(),
+            heard: heard.clone(),
+            timing: options.timing,
+            other_history: tokio_util::sync::CancellationToken::new(),
+        };
         let elections = pre_vote::follow(raft.clone(), options.transport.clone(), store.reach(), heard, options.timing);
         let open = OpenResources {
             pre_vote: tokio::spawn(elections),

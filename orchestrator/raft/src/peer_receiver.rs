@@ -9,7 +9,9 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use proto::id::ServerId;
 use proto::v1;
 use tokio_stream::{Stream, StreamExt};
+use tokio_util::sync::CancellationToken;
 
+use super::error::RaftError;
 use super::last_contact::LastContact;
 use super::log_store::Reach;
 use super::options::Timing;
@@ -32,6 +34,8 @@ pub struct PeerReceiver {
     pub(super) log: Reach,
     pub(super) heard: LastContact,
     pub(super) timing: Timing,
+    /// Cancelled once the leader has shown a history that lacks applied entries.
+    pub(super) other_history: CancellationToken,
 }
 
 /// Why an RPC from another server was rejected.
@@ -58,10 +62,26 @@ impl PeerReceiver {
         TransportError::Stopped { to: self.id, cause: cause.to_string() }
     }
 
+    /// A present leader has every committed entry, so none up to the last applied one can have a later id. That fails
+    /// only if a majority has lost entries. openraft would skip such entries, and apply the next ones to another State.
+    fn is_of_other_history(&self, message: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let Some(applied) = metrics.last_applied.filter(|_| message.vote >= metrics.vote) else { return false };
+        let mut ids = message.prev_log_id.into_iter().chain(message.entries.iter().map(|entry| entry.log_id));
+        ids.any(|id| id.index <= applied.index && id > applied)
+    }
+
     pub async fn append_entries(
         &self,
         message: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<u64>, TransportError> {
+        if self.is_of_other_history(&message) {
+            self.other_history.cancel();
+        }
+        if self.other_history.is_cancelled() {
+            return Err(self.stopped(RaftError::OtherHistory));
+        }
         // The leader has been heard even if this server's disk is so slow that the call is dropped.
         if message.vote >= self.raft.metrics().borrow().vote {
             self.heard.touch();

@@ -195,7 +195,7 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for log in ["agent.log", "agent/dataplane/log"] {
+            for log in ["orchestrator.log", "agent.log", "agent/dataplane/log"] {
                 eprintln!("{log}:\n{}", std::fs::read_to_string(self.path(log)).unwrap_or_default());
             }
         }

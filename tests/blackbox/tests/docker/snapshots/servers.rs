@@ -118,14 +118,14 @@ fn on_a_single_host_the_newer_containers_are_the_proof() {
     assert!(host.running_containers().contains(before.trim()) && !is_alerted(&host));
 }
 
-/// The third server is off meanwhile. Its node is the witness, and it follows the others although it knew more.
+/// The third server is off meanwhile. Its node is the witness, and its server stops with a hint that works.
 #[test]
 fn two_of_three_servers_are_reverted_and_the_third_host_proves_it() {
     let mut cluster = quorum::start_servers(Cluster::wired(3, Engines::Mixed));
     let snapshots = [0, 1].map(|at| cluster.hosts[at].snapshot(Scope::Wherry));
     cluster.hosts[0].apply(&on("h2", "blog", 1, ""));
     let before = cluster.hosts[2].running_containers();
-    cluster.hosts.iter().for_each(Host::power_off);
+    cluster.hosts.iter().rev().for_each(Host::power_off);
     for (host, snapshot) in cluster.hosts.iter_mut().zip(&snapshots) {
         host.put_back(snapshot);
     }
@@ -137,15 +137,21 @@ fn two_of_three_servers_are_reverted_and_the_third_host_proves_it() {
     });
     let server = &cluster.hosts[0];
     eventually("the majority takes changes", || server.sh("ctl node label h0 k=1").exit == 0);
-    // Its server may be fenced, for which the command fails.
+    // Its server stops, for which the command may fail.
     cluster.power_on(2);
 
     eventually("it is named", || is_alerted(server));
     server.ok("ctl cluster adopt --yes");
     eventually("the adopted task is managed", || version(server, "blog") == "1");
-    assert_eq!(cluster.hosts[2].running_containers(), before);
+    let third = &cluster.hosts[2];
+    eventually("the third server says why it stops", || {
+        third.ok("cat w/orchestrator.log").contains("the leader lacks changes that this server has applied")
+    });
+    third.write("token", &server.ok("ctl token create server"));
+    third.cluster(&["join", "10.88.0.1", "--token-file", "token", "--reset-server", "--name", "h2"]).expect(0);
     quorum::until_whole(&cluster);
-    assert_eq!(version(&cluster.hosts[2], "blog"), "1");
+    eventually("it has the majority's state", || version(third, "blog") == "1");
+    assert_eq!(third.running_containers(), before);
 }
 
 #[test]
