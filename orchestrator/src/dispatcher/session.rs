@@ -73,6 +73,8 @@ struct Session {
     heartbeats: watch::Sender<u64>,
     /// The agent began this session with older assignments, or a lower mark, than it had confirmed.
     is_reverted: AtomicBool,
+    /// That revert could not be saved in State, so the next heartbeat tries again.
+    is_revert_unsaved: AtomicBool,
     /// The hello had a fallen mark, which State does not know yet. A hello that the agent gave up long ago has one too,
     /// so only a heartbeat proves the revert. Until State has it, the node gets no streams, and so copies no volume.
     has_fallen_mark: AtomicBool,
@@ -134,6 +136,7 @@ pub(super) async fn open(
         news,
         heartbeats,
         is_reverted: AtomicBool::new(false),
+        is_revert_unsaved: AtomicBool::new(false),
         has_fallen_mark: AtomicBool::new(has_fallen_mark),
         theirs,
     });
@@ -402,10 +405,11 @@ impl Session {
         let (node, has, sent) = (self.node, Revision(beat.assignment_revision), self.delivery().set_revision());
         let has_older_set = self.dispatcher.confirmed_sets.lock().hear(node, self.id, has, sent);
         let has_fallen_mark = self.has_fallen_mark.swap(false, Ordering::Relaxed);
-        if has_older_set || has_fallen_mark {
+        if has_older_set || has_fallen_mark || self.is_revert_unsaved.load(Ordering::Relaxed) {
             tracing::warn!(%node, "the node has started from an earlier copy of its directory; check its volumes");
-            // Without a fallen mark, the session's next conditions make the event if this fails.
             let noted = self.dispatcher.raft.propose(None, Command::NoteNodeRevert { node }).await;
+            let can_be_saved = self.dispatcher.state.borrow().version() >= proto::compat::versions::REVERTED_NODES;
+            self.is_revert_unsaved.store(noted.is_err() && can_be_saved, Ordering::Relaxed);
             self.is_reverted.store(true, Ordering::Relaxed);
             if has_fallen_mark {
                 noted.map_err(|_| "cannot save in the cluster state that the node was reverted")?;

@@ -76,9 +76,9 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     for problem in conditions.gateway_problem.lines().filter(|line| !known.conditions.gateway_problem.contains(line)) {
         state.record(subject.clone(), EventKind::GatewayProblem, problem.to_owned());
     }
+    // No volume is doubted for this, because an agent also loses reports when its disk is full.
     if conditions.is_reverted && !known.conditions.is_reverted {
         state.record(subject.clone(), EventKind::NodeReverted, REVERTED.to_owned());
-        super::volume::doubt_all_on(state, id);
     }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
         state.record(subject.clone(), EventKind::NetworkRepaired, conditions.network_repair.clone());

@@ -11,6 +11,7 @@ use orchestrator::explain::alerts::{self, Moment};
 use orchestrator::explain::{dry_run, warnings};
 use proto::id::{BlobDigest, NodeId, ServerId, SessionId};
 use proto::identity::OperatorRole;
+use proto::node::NodeConditions;
 use proto::preview::adapt;
 use proto::route::{BasicAuth, Middleware, Route};
 use proto::spec::{
@@ -563,33 +564,56 @@ fn a_project_with_the_name_of_an_earlier_preview_gets_nothing_of_it() {
     }
 }
 
-#[test]
-fn the_standby_copy_of_a_predecessor_is_not_promoted_automatically() {
-    let mut cluster = Cluster::with_nodes(1);
+fn file_with_standby() -> Command {
     let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None, sync: None });
     let copies = BTreeMap::from([("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() })]);
-    let file = || put(ProjectSpec { copies: copies.clone(), ..with_data("shop") });
-    let group = |state: &State| Group::of_one(state.volumes().next().expect("it has one"));
-    cluster.accept(file());
+    put(ProjectSpec { copies, ..with_data("shop") })
+}
+
+fn only_group(state: &State) -> Group {
+    Group::of_one(state.volumes().next().expect("it has one"))
+}
+
+/// The volume is on node 1, and its standby copy on node 2.
+fn with_standby_copy() -> Cluster {
+    let mut cluster = Cluster::with_nodes(1);
+    cluster.accept(file_with_standby());
     cluster.run();
     cluster.add_nodes(2..=2);
     let mirror = Mirror { node: NodeId(2), name: "copy".to_owned(), generation: cluster.state.revision() };
     let (place, taken, taken_at) = (CopyPlace::Mirror(mirror), cluster.now, cluster.wall());
     let outcome = Ok(GoodCopy { place, taken, taken_at, bytes: 1, pause_ms: 0 });
-    let (set, kind) = (group(&cluster.state).set(), CopyKind::Standby);
+    let (set, kind) = (only_group(&cluster.state).set(), CopyKind::Standby);
     let change = Box::new(CopyChange::Copied { set, kind, outcome, warnings: Vec::new() });
     cluster.accept(Command::ChangeCopies { change });
+    cluster
+}
+
+/// An agent whose disk was full has lost reports too.
+#[test]
+fn only_the_leaders_proof_of_a_reverted_node_holds_its_volumes() {
+    let (mut cluster, node) = (with_standby_copy(), NodeId(1));
+    let conditions = NodeConditions { is_reverted: true, ..NodeConditions::default() };
+    cluster.accept(Command::ReportConditions { node, conditions });
+    assert!(!only_group(&cluster.state).first().is_reverted);
+    cluster.accept(Command::NoteNodeRevert { node });
+    assert!(only_group(&cluster.state).first().is_in_doubt);
+}
+
+#[test]
+fn the_standby_copy_of_a_predecessor_is_not_promoted_automatically() {
+    let mut cluster = with_standby_copy();
     let backup = cluster.state.clone();
-    assert!(!group(&backup).is_outdated(kind));
+    assert!(!only_group(&backup).is_outdated(CopyKind::Standby));
     cluster.accept(Command::DeleteProject { project: name("shop"), volumes: false, expected_release: None });
     cluster.run();
-    cluster.accept(file());
+    cluster.accept(file_with_standby());
     cluster.run();
     let lost = std::mem::replace(&mut cluster.state, backup);
     cluster.accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
     [1, 2].into_iter().for_each(|node| cluster.report_from(&lost, NodeId(node), Agent::Current));
     cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: false } });
-    assert!(group(&cluster.state).is_outdated(kind));
+    assert!(only_group(&cluster.state).is_outdated(CopyKind::Standby));
 }
 
 /// No node can tell these projects apart, so the roles must be as old as the project that returns.
