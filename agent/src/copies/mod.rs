@@ -185,7 +185,7 @@ impl Copies {
 
 /// Raises a volume's mark by one.
 pub async fn raise_mark(runtime: &Arc<dyn ContainerRuntime>, volume: String) -> Result<()> {
-    volume_marks::raise(runtime, vec![volume], 0).await.map(drop)
+    volume_marks::tick(runtime, vec![volume]).await.map(drop)
 }
 
 fn names_in(step: &CaptureStep) -> Vec<String> {

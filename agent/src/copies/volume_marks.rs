@@ -42,6 +42,18 @@ pub async fn step_up(volumes: &dyn Volumes, names: Vec<String>, generation: u64)
     for_each(volumes, names, move |data| raise_one(data, |old| if old == 0 { generation } else { 0 })).await
 }
 
+/// For a volume that a follower copies without a pass. A replaced directory keeps its mark, which is the only evidence.
+pub async fn tick(volumes: &dyn Volumes, names: Vec<String>) -> Result<Marks> {
+    for_each(volumes, names, tick_one).await
+}
+
+fn tick_one(data: &Path) -> io::Result<u64> {
+    match read_one(data)? {
+        (mark, true) => Ok(mark),
+        (_, false) => raise_one(data, |_| 0),
+    }
+}
+
 fn raise_one(data: &Path, at_least: impl Fn(u64) -> u64) -> io::Result<u64> {
     let path = &data.with_file_name(MARK_FILE);
     let file = match OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path) {
@@ -112,8 +124,10 @@ mod tests {
         assert_eq!(read_one(&data).unwrap(), (5, false), "Wherry has replaced it");
         raise_one(&data, |_| 6).unwrap();
         std::fs::rename(&other, &data).unwrap();
+        tick_one(&data).unwrap();
         assert_eq!(read_one(&data).unwrap(), (6, true));
         raise_one(&data, |_| 7).unwrap();
         assert_eq!(read_one(&data).unwrap(), (7, false));
+        assert_eq!(tick_one(&data).unwrap(), 8);
     }
 }
