@@ -166,10 +166,12 @@ impl Enrolment for EnrolmentService {
         let state = self.raft.state().borrow().clone();
         self.check(&state, &request, who, &hash)?;
         let key = request.public_key.clone();
-        // A clone needs its token to become a new node, and must not change its original's record. Only the leader
-        // knows that the node has not just been revoked.
+        // A clone needs its token to become a new node, and must not change its original's record. Without an original
+        // that is up, it may be admitted, and so uses the token up. Only the leader knows that the node has not just
+        // been revoked.
         if let Enrolling::Agent(node) = who
             && request.may_be_clone
+            && state.is_node_up(node)
             && state.identity(&Subject::Agent(node)).is_some_and(|known| known.key == key)
             && self.raft.leadership().borrow().leading().is_some()
         {
