@@ -15,7 +15,10 @@ use crate::settings::include_line;
 pub const VERSION_MIN: u32 = 13;
 /// The images of version 18 use `18/docker`.
 const DEPTH_MAX: usize = 3;
-const SEARCHED_MAX: usize = 1_000;
+/// Directories in all, and below each one, so that a large one does not hide its siblings' content.
+const SEARCHED_MAX: usize = 10_000;
+const SEARCHED_BELOW_MAX: usize = 200;
+const LISTED_MAX: usize = 100_000;
 const SLOTS: &str = "pg_replslot";
 const CONTROL: &str = "global/pg_control";
 const ACCESS: &str = "pg_hba.conf";
@@ -35,9 +38,8 @@ pub fn data_dirs(volume: &Path) -> io::Result<Vec<(String, Dir)>> {
         if dir.file("PG_VERSION").is_ok() && dir.file(CONTROL).is_ok() {
             found.push((path, dir));
         } else if depth < DEPTH_MAX {
-            for name in dir.entries()?.take(SEARCHED_MAX - paths.len()) {
-                paths.push((below(&path, &name?), depth + 1));
-            }
+            let names = dir.subdirectories(LISTED_MAX)?.take(SEARCHED_BELOW_MAX.min(SEARCHED_MAX - paths.len()));
+            paths.extend(names.map(|name| (below(&path, &name), depth + 1)));
         }
     }
     Ok(found)
@@ -204,9 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn the_search_of_a_volume_with_many_directories_ends() {
+    fn many_files_or_directories_beside_a_database_do_not_hide_it() {
         let root = tempfile::tempdir().unwrap();
-        (0..SEARCHED_MAX + 5).for_each(|n| fs::create_dir_all(root.path().join(format!("{n}/below"))).unwrap());
-        assert!(data_dirs(root.path()).unwrap().is_empty());
+        let (volume, _) = volume(root.path(), "18");
+        for n in 0..SEARCHED_BELOW_MAX * 6 {
+            fs::create_dir_all(volume.join(format!("dumps/{n}"))).unwrap();
+            fs::write(volume.join(format!("{n}.log")), "").unwrap();
+        }
+        assert_eq!(data_dirs(&volume).unwrap().len(), 1);
     }
 }

@@ -51,13 +51,16 @@ impl Dir {
     }
 
     /// Leaves out names that are not UTF-8.
-    pub fn entries(&self) -> io::Result<impl Iterator<Item = io::Result<String>> + use<>> {
+    pub fn names(&self) -> io::Result<Vec<String>> {
         let name = |entry: io::Result<fs::DirEntry>| entry.map(|entry| entry.file_name().into_string().ok());
-        Ok(fs::read_dir(self.path())?.filter_map(move |entry| name(entry).transpose()))
+        fs::read_dir(self.path())?.filter_map(|entry| name(entry).transpose()).collect()
     }
 
-    pub fn names(&self) -> io::Result<Vec<String>> {
-        self.entries()?.collect()
+    /// Those among its first `entries_max` entries.
+    pub fn subdirectories(&self, entries_max: usize) -> io::Result<impl Iterator<Item = String> + use<>> {
+        let entries = fs::read_dir(self.path())?.take(entries_max).flatten();
+        let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        Ok(directories.filter_map(|entry| entry.file_name().into_string().ok()))
     }
 
     /// The ids of the user and the group, on the host.
