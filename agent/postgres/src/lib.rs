@@ -14,5 +14,6 @@ pub use data_dir::data_dirs;
 pub use dir::Dir;
 pub use lsn::Lsn;
 pub use reading::{ARCHIVE_SLOT, FollowerReading, Link, Reading, Slot, follower_name};
+pub use settings::commits_wait;
 pub use sql::literal;
-pub use watch::{FollowerWatch, Watch, commits_wait};
+pub use watch::{FollowerWatch, Watch};

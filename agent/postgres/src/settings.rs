@@ -7,7 +7,6 @@ use proto_model::replication::{SyncDuty, SyncRole};
 use std::net::Ipv4Addr;
 
 use crate::reading::{ROLE, follower_name};
-use crate::watch::commits_wait;
 
 /// In the container.
 pub const DIRECTORY: &str = "/run/wherry-postgres";
@@ -32,6 +31,11 @@ pub struct Circumstances {
     pub free_bytes: u64,
     /// Until then, the log from before the archive's slot is needed too.
     pub has_shipped: bool,
+}
+
+/// What the settings on disk must say, also before the server starts.
+pub fn commits_wait(duty: &SyncDuty, is_released: bool) -> bool {
+    duty.role == SyncRole::Wait && !is_released
 }
 
 pub fn include_line() -> String {

@@ -48,7 +48,9 @@ pub fn read_primary(duty: &SyncDuty) -> String {
     format!(
         "WITH s AS (SELECT name, setting, reset_val, source, sourcefile FROM pg_settings WHERE name IN
   ('synchronous_standby_names', 'synchronous_commit', 'fsync', 'wal_level', 'max_wal_senders',
-   'max_replication_slots', 'max_slot_wal_keep_size'))
+   'max_replication_slots', 'max_slot_wal_keep_size', 'primary_conninfo', 'primary_slot_name', 'recovery_target',
+   'recovery_target_lsn', 'recovery_target_name', 'recovery_target_time', 'recovery_target_xid', 'hot_standby',
+   'recovery_min_apply_delay'))
 SELECT json_build_object(
   'port', current_setting('port')::int,
   'data_directory', current_setting('data_directory'),
@@ -78,6 +80,12 @@ SELECT json_build_object(
       WHERE source <> 'default' AND sourcefile IS DISTINCT FROM '{DIRECTORY}/{FILE}'
         AND (source = 'command line' OR current_setting('wherry.settings', true) <> '')
         AND (name = 'synchronous_standby_names' OR (name, setting) = ('max_slot_wal_keep_size', '-1'))
+    UNION ALL SELECT format('%s is set in %s, and a follower cannot work with it; remove it, and restart the database',
+        name, coalesce(sourcefile, 'the ' || source)) FROM s
+      WHERE (starts_with(name, 'recovery_target') AND setting <> '')
+        OR ((source = 'command line' OR sourcefile LIKE '%/postgresql.auto.conf')
+          AND (starts_with(name, 'primary_') OR (name, setting) = ('hot_standby', 'off')
+            OR (name = 'recovery_min_apply_delay' AND setting <> '0')))
     UNION ALL SELECT format('tablespace %s is in %s, which a follower does not have', spcname,
         pg_tablespace_location(oid)) FROM pg_tablespace WHERE starts_with(pg_tablespace_location(oid), '/')
     LIMIT 1),

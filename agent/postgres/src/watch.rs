@@ -27,11 +27,6 @@ const CAUGHT_UP_BYTES: u64 = 16 << 20;
 /// How long a follower may replay nothing, although its primary answers and has more.
 const STUCK_AFTER_MS: u64 = 30_000;
 
-/// What the settings on disk must say, also before the server starts.
-pub fn commits_wait(duty: &SyncDuty, is_released: bool) -> bool {
-    duty.role == SyncRole::Wait && !is_released
-}
-
 #[derive(Debug, Clone, Default)]
 pub struct Watch {
     round: u64,
@@ -148,7 +143,8 @@ impl Watch {
 fn unloaded(reading: &Reading, fails_to_wait: bool) -> Option<String> {
     if fails_to_wait || reading.are_slots_unbounded {
         return Some(format!(
-            "PostgreSQL does not use Wherry's settings; its configuration file must be valid, and end with `{}`",
+            "PostgreSQL does not use Wherry's settings; its configuration file must be valid, and end with `{}`. If it \
+             does, replace the container with `ctl restart`",
             include_line()
         ));
     }
@@ -278,6 +274,7 @@ mod tests {
         assert_eq!([(); 5].map(|()| primary.after(1_000)), [Pending; 5]);
         let report = primary.watch.observe(&primary.duty, false, Some(&primary.reading), primary.now_ms);
         assert!(report.problem.contains("include_if_exists"), "{report:?}");
+        assert!(report.problem.contains("ctl restart"), "a container of an older agent lacks the settings' mount");
     }
 
     #[test]

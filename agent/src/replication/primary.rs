@@ -1,9 +1,9 @@
 //! Keeps a running primary as its duty says: its settings, its slots and the follower's role.
 
 use agent_postgres::settings::{Circumstances, settings};
-use agent_postgres::{ARCHIVE_SLOT, Dir, Lsn, Reading, Watch, data_dir, sql};
+use agent_postgres::{ARCHIVE_SLOT, Dir, Lsn, Reading, Watch, commits_wait, data_dir, sql};
 use proto::assignment::Assignment;
-use proto::replication::{SyncDuty, SyncReport, SyncRole};
+use proto::replication::{SyncDuty, SyncReport, SyncRole, SyncStage};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,6 +119,10 @@ impl Primary<'_> {
             None => self.attached = None,
         }
         let mut report = self.observe(&duty, is_released, reading.as_ref());
+        if commits_wait(&duty, is_released) && self.server.shuts_out() {
+            // Nobody would notice a lost follower, so the copy must not stay in sync.
+            report.stage = SyncStage::Stalled;
+        }
         if is_released && reading.as_ref().is_none_or(|reading| reading.waits_for.is_empty()) && unwritten.is_empty() {
             let _ = confirm_release(self.data_dir, &duty);
         }

@@ -18,6 +18,10 @@ use crate::view::View;
 const STARTS_WITHIN: Duration = Duration::from_secs(15);
 pub const AGAIN_AFTER: Duration = Duration::from_secs(3);
 const HANG_UP: &str = r#"read -r pid <"$PGDATA/postmaster.pid" && kill -HUP "$pid""#;
+/// Also succeeds if the server has no connection left.
+const IS_READY: &str = r#"{ read -r skip; read -r skip; read -r skip; read -r port; read -r socket; read -r address; } \
+<"$PGDATA/postmaster.pid" && [ -n "$address" ] && exec pg_isready -q -h "${socket:-localhost}" -p "$port""#;
+const SHUT_OUT_AFTER: Duration = Duration::from_secs(2);
 const COMMAND_WITHIN_MS: u64 = 5_000;
 
 #[derive(Debug)]
@@ -35,6 +39,8 @@ struct Failure {
     why: String,
     since: Instant,
     last: Instant,
+    /// Since when the server has been accepting connections nevertheless.
+    ready_since: Option<Instant>,
 }
 
 impl Server {
@@ -90,11 +96,18 @@ impl Server {
                 Some(reading)
             }
             Err(why) => {
-                let last = Instant::now();
-                self.failure = Some(Failure { why, since: self.failure.as_ref().map_or(last, |f| f.since), last });
+                let is_ready = !is_follower && self.run(&["sh", "-c", IS_READY]).await.is_some();
+                let (last, earlier) = (Instant::now(), self.failure.as_ref());
+                let ready_since = is_ready.then(|| earlier.and_then(|f| f.ready_since).unwrap_or(last));
+                self.failure = Some(Failure { why, since: earlier.map_or(last, |f| f.since), last, ready_since });
                 None
             }
         }
+    }
+
+    /// Whether it is up, and yet gives the agent no session: commits that wait may have taken all connections.
+    pub fn shuts_out(&self) -> bool {
+        self.failure.as_ref().is_some_and(|f| f.ready_since.is_some_and(|since| f.last - since >= SHUT_OUT_AFTER))
     }
 
     /// Why it cannot be read, unless it may just be starting.

@@ -4,6 +4,7 @@ use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
 use proto::node::{CONNECTED, SESSION_FILE};
 use proto::peer::StoredIdentity;
+use proto::replication::SyncDuty;
 use serde::de::DeserializeOwned;
 
 use super::layout::Layout;
@@ -12,7 +13,20 @@ use crate::exit::Failure;
 pub const ASSIGNMENTS: &str = "assignments.json";
 
 pub fn assignments(layout: &Layout) -> Option<AssignmentSet> {
-    read(layout, ASSIGNMENTS)
+    let (header, mut set): (_, AssignmentSet) = read_with_header(layout, ASSIGNMENTS)?;
+    for (pointer, duty) in duties(&header).unwrap_or_default() {
+        if let Some(task) = set.tasks.values_mut().find(|task| pointer == format!("/tasks/{}", task.task.0)) {
+            task.sync = Some(duty);
+        }
+    }
+    Some(set)
+}
+
+/// The agent keeps the fields that version 0.4.0 does not know in the first line, as JSON. ctl needs only this one.
+fn duties(header: &str) -> Option<Vec<(String, SyncDuty)>> {
+    let mut later: serde_json::Value =
+        serde_json::from_str(header.get(header.find('{')?..=header.rfind('}')?)?).ok()?;
+    serde_json::from_value(later.get_mut("/tasks/*/sync")?.take()).ok()
 }
 
 pub fn endpoints(layout: &Layout) -> Option<EndpointTable> {
@@ -49,9 +63,14 @@ pub fn forget_session(layout: &Layout) -> Result<(), Failure> {
     super::files::remove(&layout.agent.join(SESSION_FILE))
 }
 
-/// The JSON follows a line that ends with its checksum. `None` if the file is missing or damaged.
 fn read<T: DeserializeOwned>(layout: &Layout, name: &str) -> Option<T> {
+    read_with_header(layout, name).map(|(_, value)| value)
+}
+
+/// The JSON follows a line that ends with its checksum. `None` if the file is missing or damaged.
+fn read_with_header<T: DeserializeOwned>(layout: &Layout, name: &str) -> Option<(String, T)> {
     let text = std::fs::read_to_string(layout.agent.join(name)).ok()?;
     let (header, json) = text.split_once('\n')?;
-    serde_json::from_str(json).ok().filter(|_| header.ends_with(&proto::digest::sha256_hex(json.as_bytes())))
+    let is_whole = header.ends_with(&proto::digest::sha256_hex(json.as_bytes()));
+    Some((header.to_owned(), serde_json::from_str(json).ok().filter(|_| is_whole)?))
 }

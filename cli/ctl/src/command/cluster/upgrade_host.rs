@@ -42,6 +42,17 @@ pub fn is_host(session: &Session, dir: Option<&Path>) -> bool {
     supervisor(session, dir).layout.log.is_dir()
 }
 
+/// Version 0.4.0 would never release commits that wait for a follower, nor remove a replication slot.
+fn check_no_database(layout: &Layout) -> Result<(), Failure> {
+    let set = agent_files::assignments(layout);
+    let Some(task) = set.iter().flat_map(|set| set.tasks.values()).find(|task| task.sync.is_some()) else {
+        return Ok(());
+    };
+    let service = &task.service;
+    Err(Failure::refused(format!("cannot undo: {service} on this host uses `standby.sync` or `backup.wal`"))
+        .hint("remove those keys and run `ctl apply` first; if the previous version supports them, use --force"))
+}
+
 pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exit, Failure> {
     check_root()?;
     let host = supervisor(session, args.dir.as_deref()).with_configured_dirs()?;
@@ -52,6 +63,9 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     let new = if args.undo { layout.previous_program() } else { processes::program()? };
     if !new.is_file() {
         return Err(Failure::refused(format!("cannot undo: there is no previous wherry binary at {}", new.display())));
+    }
+    if args.undo && !args.force {
+        check_no_database(layout)?;
     }
     // The installed file may be this very program, and be replaced by the old one on the way.
     let new = if is_this_program(&new) { format!("/proc/{}/exe", std::process::id()).into() } else { new };

@@ -3,6 +3,7 @@
 mod failover;
 mod faults;
 mod leaving;
+mod obstacles;
 mod one_server;
 mod planned_work;
 pub mod setup;
