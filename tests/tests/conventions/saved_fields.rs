@@ -26,7 +26,7 @@ fn add_types(text: &str, types: &mut Types) {
     let words = Vec::from_iter(all.iter().map(|token| token.text.as_str()));
     for at in (0..words.len()).filter(|at| ["struct", "enum"].contains(&words[*at])) {
         let mut attributes = words[..at].iter().rev().take_while(|word| !["}", ";"].contains(word));
-        if !attributes.any(|word| *word == "Deserialize") {
+        if words[at + 1] == "$" || !attributes.any(|word| *word == "Deserialize") {
             continue;
         }
         let (name, members) = (words[at + 1], types.entry(words[at + 1].to_owned()).or_default());
