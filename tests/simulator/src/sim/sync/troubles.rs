@@ -96,7 +96,7 @@ impl SyncWorld {
         if self.earlier_state.is_none() && !self.state.is_on_hold() {
             self.earlier_state = Some(self.state.clone());
         }
-        match self.rng.range(0, 20) {
+        match self.rng.range(0, 21) {
             0..=2 => self.power_off(node, ms),
             3..=6 => self.cut_off(node, ms),
             7 => self.crash(node),
@@ -125,6 +125,7 @@ impl SyncWorld {
             17 => return self.lose_one_host(),
             18 => return self.release_by_hand(),
             19 => return self.revert_primary(),
+            20 => return self.forget_release(),
             _ => {}
         }
         Ok(())
@@ -178,6 +179,21 @@ impl SyncWorld {
         if self.rng.chance(500) {
             self.power_off(primary, ms);
         }
+    }
+
+    /// The servers go back to before a release, and the primary, which alone knows better, is lost.
+    fn forget_release(&mut self) -> Result<(), String> {
+        let (primary, _) = self.at_rest()?;
+        self.earlier_state = Some(self.state.clone());
+        for agent in self.agents.iter_mut().filter(|agent| agent.host.id != primary) {
+            (agent.host.condition, agent.is_isolated, agent.heals_at) = (Condition::CutOff, true, u64::MAX);
+        }
+        self.check_commits_resume()?;
+        self.restore_state(primary, 0);
+        self.power_off(primary, 60_000);
+        let now = self.now;
+        self.agents.iter_mut().filter(|agent| agent.host.id != primary).for_each(|agent| agent.heals_at = now);
+        self.pass(30_000)
     }
 
     fn revert_follower(&mut self, volume: &Volume, ms: u64) {
