@@ -1,7 +1,7 @@
 //! The faults that a provider's panel and a wrong clock cause: a host goes back to an earlier copy of its directory, exists
 //! twice, or jumps by a year. The cluster must name each within a minute.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -19,6 +19,7 @@ use tests::lab::Lab;
 use tests::lab_node::Node;
 use tests::site::{now_ms, snapshot, until};
 
+use crate::chaos::database::keep_volume_in_doubt;
 use crate::chaos::world::{ALL, World, start_server};
 
 const NAMED_WITHIN: Duration = Duration::from_secs(60);
@@ -95,6 +96,7 @@ pub async fn roll_node_back(world: &mut World, at: usize) -> String {
     node.start_agent();
     watch.until_named(lab, "node-reverted").await;
     eventually("the node has the present list", lists_it);
+    keep_volume_in_doubt(lab);
     container
 }
 
@@ -213,24 +215,31 @@ pub async fn give_servers_clocks(lab: &mut Lab) {
 
 async fn set_server_clock(lab: &Lab, at: usize, clock: &WallClock, offset_s: i64) {
     clock.set_offset(offset_s);
+    if offset_s < 0 {
+        // It never reports a time before its State's, so only a leader's event shows this jump.
+        return tokio::time::sleep(Duration::from_secs(3)).await;
+    }
     let is_set = |at_unix_ms: u64| at_unix_ms.abs_diff(now_ms().saturating_add_signed(offset_s * 1_000)) < 100_000;
     until("its clock has jumped", async || is_set(lab.stale(at).await?.at_unix_ms).then_some(())).await;
 }
 
 /// The clocks of the server and of the leader jump a year each way. The server's then stays half an hour ahead.
 pub async fn jump_server_clock(lab: &Lab, at: usize, seed: u64) -> WallClock {
-    let leader = lab.leader(&ALL).await;
-    for server in BTreeSet::from([at, leader]) {
-        let clock = server_clock(lab, server);
-        for offset_s in years(seed) {
-            let watch = Watch::begin(lab, server).await;
+    for offset_s in years(seed) {
+        // A jump can cost the leader its leadership.
+        let leader = lab.leader(&ALL).await;
+        for server in [Some(leader), (at != leader).then_some(at)].into_iter().flatten() {
+            let (clock, watch) = (server_clock(lab, server), Watch::begin(lab, server).await);
             set_server_clock(lab, server, &clock, offset_s).await;
             // A follower's clock is named by its host's agent, and the lab's servers have none.
             if server == leader {
+                // The alert of an earlier jump may still be open.
+                let is_jump = |event: &v1::Event| event.kind == "clock-jumped";
+                until("an event names the jump", async || watch.events(lab).await?.into_iter().find(is_jump)).await;
                 watch.until_named(lab, "clock-jumped").await;
             }
+            set_server_clock(lab, server, &clock, 0).await;
         }
-        set_server_clock(lab, server, &clock, 0).await;
     }
     let clock = server_clock(lab, at);
     set_server_clock(lab, at, &clock, HALF_AN_HOUR_S).await;
