@@ -41,7 +41,7 @@ volumes:
         ALL.map(|at| client_on(world, at)).map(|(net, port)| self.0.writer(&net, port, Duration::from_secs(10)))
     }
 
-    /// The writers still run. No person has to act after any fault.
+    /// The writers still run. No person has to act after any fault, except in `keep_volume_in_doubt`.
     pub fn check(&self, world: &World) {
         until_in_sync(&world.lab);
         self.0.until_next();
@@ -54,6 +54,15 @@ volumes:
                 ["volume", "remove", "orders/data", "--yes", "--node", volume["node"].as_str().expect("a name")];
             eventually("the abandoned volume is removed", || world.lab.ctl(0, &remove).exit == 0);
         }
+    }
+}
+
+/// A revert of the database's node makes its volume wait for an operator. Only the agent's directory has gone back.
+pub fn keep_volume_in_doubt(lab: &Lab) {
+    for volume in volumes(lab).iter().filter(|volume| volume["state"] == "reverted") {
+        let node = volume["node"].as_str().expect("a name");
+        lab.ctl(0, &["volume", "use", "orders/data", "--yes", "--node", node]).expect(0);
+        eprintln!("the database's volume was in doubt, and is kept");
     }
 }
 
