@@ -14,6 +14,8 @@ pub(super) const CLONES_KEPT: usize = 8;
 const PASSED_ON_FOR: Duration = Duration::from_secs(60);
 /// How long `ctl doctor` shows a clone that was refused.
 const SHOWN_FOR: Duration = Duration::from_secs(3_600);
+/// A refused clone stops, so a later refusal at its address is of another copy, and gets its own event.
+const SAME_START_WITHIN: Duration = Duration::from_secs(5);
 /// A clone that runs counts as stopped after so long without a sign of it.
 const RUNS_FOR: Duration = Duration::from_secs(30);
 
@@ -44,7 +46,10 @@ impl Clones {
         self.0.retain(|seen| seen.at.elapsed() < SHOWN_FOR);
         match self.0.iter_mut().find(|seen| seen.id == id && seen.address == address) {
             Some(_) if how == Sighting::Reported => {}
-            Some(seen) => (seen.how, seen.at) = (how, Instant::now()),
+            Some(seen) => {
+                seen.is_recorded &= how != Sighting::Refused || seen.at.elapsed() < SAME_START_WITHIN;
+                (seen.how, seen.at) = (how, Instant::now());
+            }
             None => {
                 tracing::warn!(server = %id, address, "a host with a copy of a server's data was started");
                 if self.0.len() == CLONES_KEPT {
@@ -132,5 +137,7 @@ mod tests {
         clones.note(ServerId(1), "1", Sighting::Reported);
         clones.note(ServerId(2), "1", Sighting::Reported);
         assert!(clones.to_pass_on().is_empty(), "reports would circle for ever");
+        clones.note(ServerId(1), "2", Sighting::Refused);
+        assert_eq!(clones.unrecorded(), Some((ServerId(1), "2".to_owned())), "another copy was started there");
     }
 }
