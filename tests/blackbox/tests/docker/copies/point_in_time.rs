@@ -18,6 +18,8 @@ use crate::data::setup::until_says;
 
 const RESTIC: &str = "export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD_FILE=$PWD/password;";
 const START: &str = "pg_ctl start -w -o '-k /tmp' >&2 && psql -h /tmp -U postgres -Atc";
+/// Every Docker has this second name for runc.
+const RUNTIME: &str = "io.containerd.runc.v2";
 
 struct Database {
     host: Host,
@@ -31,6 +33,11 @@ fn prepare(host: &mut Host, major: u64) {
 }
 
 fn apply(host: &Host, major: u64, schedule: &str, more: &str) {
+    apply_with(host, major, "", schedule, more);
+}
+
+/// `key` is a further line of the service.
+fn apply_with(host: &Host, major: u64, key: &str, schedule: &str, more: &str) {
     let (image, mount, environment) = (postgres::image(major), postgres::mount(major), postgres::ENVIRONMENT);
     let manifest = format!(
         "name: p
@@ -40,6 +47,7 @@ services:
     environment: {environment}
     volumes: ['data:{mount}']
     healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 2s, start_period: 2m}}
+    {key}
 volumes:
   data: {{x-wherry: {{max_pause: 10s, backup: {{schedule: '{schedule}', to: far, wal: 1h, {more}}}}}}}
 "
@@ -69,9 +77,9 @@ fn now() -> Timestamp {
 
 impl Database {
     /// Returns once the first backup, which nobody has asked for, can be restored to a time.
-    fn start(major: u64) -> Database {
+    fn start(major: u64, key: &str) -> Database {
         let host = with_local_target(Engines::Mixed.kind(major as usize % 3), |host| prepare(host, major));
-        apply(&host, major, NEVER, "");
+        apply_with(&host, major, key, NEVER, "");
         let (net, to) = client(&host);
         let database = Database { commits: Commits::create(&net, to), host, major };
         database.until_shipped(now());
@@ -120,7 +128,7 @@ impl Database {
 
 #[test]
 fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
-    let database = Database::start(18);
+    let database = Database::start(18, "");
     let host = &database.host;
     let (from, (net, to)) = (now().as_millisecond(), client(host));
     let writer = database.commits.writer(&net, to, Duration::from_secs(30));
@@ -135,6 +143,15 @@ fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
         let offset = RandomState::new().hash_one(round) % (until - from) as u64;
         database.assert_restores(Timestamp::from_millisecond(from + offset as i64).expect("a time"));
     }
+
+    let backups = list(host)["items"].clone();
+    let [first, last] = [0, 2].map(|at| backups[at]["name"].as_str().expect("an id"));
+    let restore = format!("ctl backup restore p/data --at {before_mistake} --as older --snapshot");
+    host.refuses(&format!("{restore} {last}"), "omit --snapshot");
+    let said = host.ok(&format!("{restore} {first:.8} 2>&1"));
+    assert!(said.contains(&format!("from snapshot {first:.8}")), "{said}");
+    database.commits.assert_as_of(before_mistake.into(), &database.rows_in("p_older"));
+    host.ok("docker volume rm p_older");
 
     let running = host.running_containers();
     for outside in ["1h", "2099-01-01"] {
@@ -158,7 +175,7 @@ fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
 
 #[test]
 fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
-    let database = Database::start(15);
+    let database = Database::start(15, &format!("runtime: {RUNTIME}"));
     let (old, (net, to)) = (&database.host, client(&database.host));
     let (writer, began) = (database.commits.writer(&net, to, Duration::from_secs(30)), now());
     database.until_shipped(began);
@@ -195,7 +212,14 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
     let [[_, until]] = spans(&new)[..] else { panic!("{}", list(&new)) };
     let lost = lost_at.duration_since(until.into()).unwrap_or_default();
     assert!(lost < Duration::from_secs(60), "the last {lost:?} are lost");
-    new.ok(&format!("ctl backup restore p/data --at {until}"));
+    let runtime = new.ok(&format!(
+        "ctl backup restore p/data --at {until} >&2 &
+        until docker inspect -f '{{{{.HostConfig.Runtime}}}}' $(docker ps -aq -f name=wherry-replay) 2>/dev/null; do
+            kill -0 $!
+        done
+        wait $!"
+    ));
+    assert_eq!(runtime, RUNTIME, "the replay has the service's runtime");
     apply(&new, 15, NEVER, "");
     let (net, to) = client(&new);
     database.commits.assert_as_of(until.into(), &postgres::query(&net, to, READ_ALL).expect("rows").join("\n"));
@@ -203,7 +227,7 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
 
 #[test]
 fn a_test_replays_the_log_and_a_missing_part_is_refused() {
-    let database = Database::start(15);
+    let database = Database::start(15, "");
     let host = &database.host;
     let early = database.write();
     // Only the log has this table.
@@ -251,4 +275,25 @@ fn a_test_replays_the_log_and_a_missing_part_is_refused() {
     let count = format!("{RESTIC} restic snapshots --no-lock --json --tag wherry-wal | jq length");
     eventually("superseded pieces are removed", || number(&host.ok(&count)) <= 5);
     until_says(host, "ctl why p/db", "the log was last shipped");
+}
+
+#[test]
+fn a_clock_that_is_set_back_ends_the_chain_and_costs_no_earlier_time() {
+    let database = Database::start(15, "");
+    let host = &database.host;
+    let early = database.write();
+    database.until_shipped(early);
+    // A pass reads the time from this function.
+    database.sql(
+        "alter function clock_timestamp rename to right_time; create function pg_catalog.clock_timestamp()
+        returns timestamptz language sql as $$ select right_time() - interval '1 year' $$",
+    );
+    until_says(host, "ctl get alerts -o json", "was set back");
+    database.sql("drop function clock_timestamp; alter function right_time rename to clock_timestamp");
+    host.ok("ctl backup run p");
+    let late = database.write();
+    host.ok("ctl backup run p");
+    assert_eq!(spans(host).len(), 2, "{}", list(host));
+    database.assert_restores(early);
+    database.assert_restores(late);
 }
