@@ -23,6 +23,8 @@ use crate::chaos::database::keep_volume_in_doubt;
 use crate::chaos::world::{ALL, World, start_server};
 
 const NAMED_WITHIN: Duration = Duration::from_secs(60);
+/// The servers make one event of all the evidence within 15 s, and an earlier round may have lost entries too.
+const OTHER_REVERT_AFTER: Duration = Duration::from_secs(15);
 /// An offset that certificates tolerate, so the host goes on working with it.
 const HALF_AN_HOUR_S: i64 = 1_800;
 /// The project that is deployed after a node's copy was taken.
@@ -168,6 +170,7 @@ async fn applied_revision(lab: &Lab, at: usize) -> u64 {
 
 /// A follower forgets entries that it has acknowledged. Raft promises nothing if the leader fails before it has them again.
 pub async fn roll_server_back(lab: &mut Lab, at: usize) {
+    tokio::time::sleep(OTHER_REVERT_AFTER).await;
     let (watch, copy) = (Watch::begin(lab, at).await, DiskCopy::of(lab, at));
     let copied = applied_revision(lab, at).await;
     until("it has applied more", async || (applied_revision(lab, at).await > copied + 100).then_some(())).await;
@@ -217,7 +220,7 @@ async fn set_server_clock(lab: &Lab, at: usize, clock: &WallClock, offset_s: i64
     clock.set_offset(offset_s);
     if offset_s < 0 {
         // It never reports a time before its State's, so only a leader's event shows this jump.
-        return tokio::time::sleep(Duration::from_secs(3)).await;
+        return;
     }
     let is_set = |at_unix_ms: u64| at_unix_ms.abs_diff(now_ms().saturating_add_signed(offset_s * 1_000)) < 100_000;
     until("its clock has jumped", async || is_set(lab.stale(at).await?.at_unix_ms).then_some(())).await;
@@ -233,11 +236,12 @@ pub async fn jump_server_clock(lab: &Lab, at: usize, seed: u64) -> WallClock {
             set_server_clock(lab, server, &clock, offset_s).await;
             // A follower's clock is named by its host's agent, and the lab's servers have none.
             if server == leader {
-                // The alert of an earlier jump may still be open.
+                // The alert of an earlier jump may still be open. Look at once, as the clients' events push this one out.
                 let is_jump = |event: &v1::Event| event.kind == "clock-jumped";
                 until("an event names the jump", async || watch.events(lab).await?.into_iter().find(is_jump)).await;
                 watch.until_named(lab, "clock-jumped").await;
             }
+            tokio::time::sleep(Duration::from_secs(2)).await;
             set_server_clock(lab, server, &clock, 0).await;
         }
     }
