@@ -546,8 +546,24 @@ impl Session {
         }
     }
 
+    /// A node that is still down when its shutdown ends counts as lost, and its services would start elsewhere without
+    /// their data. A paused cluster replaces nothing, and needs the report. False if the session ends first.
+    async fn may_end_shutdown(&self) -> bool {
+        let (mut states, node) = (self.dispatcher.state.clone(), self.node);
+        let is_safe =
+            |state: &Arc<State>| state.is_node_up(node) || !state.is_node_shutting_down(node) || state.is_paused();
+        if is_safe(&states.borrow()) {
+            return true;
+        }
+        let waited = async { states.wait_for(is_safe).await.is_ok() };
+        self.fence.run_until_cancelled(waited).await == Some(true)
+    }
+
     async fn take_conditions(&self, conditions: v1::NodeConditions, is_repeated: bool) -> Result<(), String> {
         let mut conditions = NodeConditions::try_from(conditions).map_err(|e| e.to_string())?;
+        if !conditions.shutting_down && !self.may_end_shutdown().await {
+            return Ok(());
+        }
         if self.dispatcher.state.borrow().version() < NETWORK_CONDITIONS {
             conditions.disk_problem.clear();
             conditions.certificate_problem.clear();

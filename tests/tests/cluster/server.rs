@@ -9,6 +9,7 @@ use proto::v1::agents_client::AgentsClient;
 use proto::v1::control_client::ControlClient;
 use proto::v1::server_message::Message as ToAgent;
 use std::path::Path;
+use tests::site::until;
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -190,6 +191,29 @@ async fn a_node_that_returns_with_an_older_set_than_it_confirmed_is_named_each_t
         session.beat(confirmed - 1).await;
         assert_eq!(reverts().await, count + 1);
     }
+}
+
+/// In between, it would count as lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_shut_down_stays_so_until_it_is_up() {
+    let server = Server::new().await;
+    let mut session = Session::open(&server).await;
+    let node = async || {
+        let snapshot = server.control().await.get_snapshot(v1::GetSnapshotRequest::default()).await;
+        let node = snapshot.expect("it answers").into_inner().nodes.remove(0);
+        (node.state == "down", node.conditions.is_some_and(|conditions| conditions.shutting_down))
+    };
+    let report = async |session: &Session, shutting_down| {
+        let conditions = FromAgent::Conditions(v1::NodeConditions { shutting_down, ..Default::default() });
+        session.sender.send(v1::AgentMessage { message: Some(conditions) }).await.expect("room for a report");
+    };
+    report(&session, true).await;
+    until("it is down", async || (node().await == (true, true)).then_some(())).await;
+    report(&session, false).await;
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    assert_eq!(node().await, (true, true));
+    session.beat(0).await;
+    until("its shutdown has ended", async || (!node().await.1).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
