@@ -48,7 +48,8 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
     in_volume(host, "p_data", "true");
     host.refuses("echo good >data.tar; ctl volume backup p/data data.tar --yes", "is missing");
     assert_eq!(host.ok("cat data.tar"), "good");
-    host.ok("ctl volume use p/data --empty --yes");
+    // An inventory that has seen our container at work does not call the volume empty.
+    eventually("it can be chosen", || host.sh("ctl volume use p/data --empty --yes").exit == 0);
     eventually("it runs without data", || row(host, "p-db-1").as_deref() == Some(""));
 }
 

@@ -23,6 +23,11 @@ fn version(server: &Host, project: &str) -> String {
     server.sh(&format!("ctl exec {project}/app -- sh -c 'echo $V'")).out
 }
 
+/// An apply returns while the container that it has replaced still drains.
+fn until_two_run(host: &Host) {
+    eventually("the replaced container has stopped", || host.running_containers().lines().count() == 2);
+}
+
 fn is_alerted(server: &Host) -> bool {
     server.get("alerts").iter().any(|alert| alert["kind"] == ALERT)
 }
@@ -40,6 +45,7 @@ fn a_node_proves_it_and_what_it_runs_is_adopted() {
     cluster.hosts[0].apply(&on("pi-2", "db", 2, ""));
     cluster.hosts[0].apply(&on("pi-2", "blog", 1, ""));
     cluster.hosts[0].apply(&on("pi", "wiki", 1, ""));
+    until_two_run(&cluster.hosts[1]);
     let running = |cluster: &Cluster| Vec::from_iter(cluster.hosts.iter().map(Host::running_containers));
     let before = running(&cluster);
     cluster.hosts[0].put_back(&snapshot);
@@ -189,6 +195,7 @@ fn an_agent_of_an_earlier_version_is_a_witness() {
     let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
     cluster.hosts[0].apply(&on("pi-2", "db", 2, ""));
     cluster.hosts[0].apply(&on("pi-2", "blog", 1, ""));
+    until_two_run(&cluster.hosts[1]);
     let before = cluster.hosts[1].running_containers();
     cluster.hosts[0].put_back(&snapshot);
     cluster.power_on(0).expect(0);
