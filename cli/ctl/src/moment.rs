@@ -1,4 +1,4 @@
-//! The values of `--since` and `--until`: a duration, a date, a time with or without a zone, or a Unix time.
+//! The values of `--since`, `--until` and `--at`: a duration, a date, a time with or without a zone, or a Unix time.
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -20,6 +20,7 @@ pub struct Moment {
 enum Bound {
     Since,
     Until,
+    At,
 }
 
 pub fn parse_since(text: &str) -> Result<Moment, String> {
@@ -43,7 +44,7 @@ pub fn parse_until(text: &str) -> Result<Moment, String> {
 
 /// For a restore. Of two readings it takes the earlier, as that is before the mistake in either case.
 pub fn parse_at(text: &str) -> Result<Moment, String> {
-    parse(text, Bound::Since, now_ms(), &TimeZone::system())
+    parse(text, Bound::At, now_ms(), &TimeZone::system())
 }
 
 /// The time of an optional flag.
@@ -93,7 +94,9 @@ fn local(time: DateTime, bound: Bound, zone: &TimeZone) -> Option<Moment> {
     let (earlier, later) = (found.earlier().ok()?, found.later().ok()?);
     let (at, reading) = match (found.offset(), bound) {
         (AmbiguousOffset::Unambiguous { .. }, _) => (earlier, "is read as"),
-        (AmbiguousOffset::Fold { .. }, Bound::Since) => (earlier, "occurs twice, and is read as the earlier time,"),
+        (AmbiguousOffset::Fold { .. }, Bound::Since | Bound::At) => {
+            (earlier, "occurs twice, and is read as the earlier time,")
+        }
         (AmbiguousOffset::Fold { .. }, Bound::Until) => (later, "occurs twice, and is read as the later time,"),
         (AmbiguousOffset::Gap { .. }, _) => {
             (zone.following(earlier).next()?.timestamp(), "is skipped when the clocks go forward, and is read as")
@@ -102,6 +105,7 @@ fn local(time: DateTime, bound: Bound, zone: &TimeZone) -> Option<Moment> {
     let flag = match bound {
         Bound::Since => "--since",
         Bound::Until => "--until",
+        Bound::At => "--at",
     };
     let name = match zone.iana_name() {
         _ if zone.is_unknown() => "UTC, because the local time zone is unknown",
@@ -161,6 +165,7 @@ mod tests {
             ("2026-10-25 02:30", Bound::Since, "2026-10-25T00:30:00.000Z", "earlier time, 2026-10-25T02:30:00+02:00"),
             ("2026-10-25 02:30", Bound::Until, "2026-10-25T01:30:00.000Z", "later time, 2026-10-25T02:30:00+01:00"),
             ("2026-03-29 02:30", Bound::Since, "2026-03-29T01:00:00.000Z", "is read as 2026-03-29T03:00:00+02:00"),
+            ("2026-10-25 02:30", Bound::At, "2026-10-25T00:30:00.000Z", "--at 2026-10-25T02:30:00 occurs twice"),
             ("2026-03-29 02:00", Bound::Until, "2026-03-29T01:00:00.000Z", "is skipped"),
         ] {
             let (at, note) = read(text, bound);
