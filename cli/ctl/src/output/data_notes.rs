@@ -3,6 +3,7 @@
 //! It comes after the wait, because the volumes that an image declares are known only once a container exists.
 
 use proto::id::ServiceName;
+use proto::image_name::is_same_repository;
 use proto::spec::{ProjectSpec, ServiceMode, ServiceSpec};
 use proto::states::{ServiceChange, VolumeState};
 use proto::v1;
@@ -14,6 +15,7 @@ use super::volumes::hostname;
 use crate::notice::NoticeKind;
 
 const STANDBY: &str = "x-wherry: {standby: {every: 1m}}";
+const SYNC_STANDBY: &str = "x-wherry: {standby: {sync: postgres}}";
 const PROMOTION: &str = "After a loss, `ctl volume promote` switches to the copy";
 
 pub fn say(terminal: &mut Terminal, spec: &ProjectSpec, answer: &v1::ApplyProjectResponse, snapshot: &v1::Snapshot) {
@@ -113,6 +115,12 @@ impl Applied<'_> {
         }
     }
 
+    fn can_have_follower(&self) -> bool {
+        let container = &self.service.container;
+        let data = container.mounts.iter().filter(|mount| mount.volume().is_some() || mount.data_path().is_some());
+        is_same_repository(&container.image, "postgres") && data.count() == 1
+    }
+
     fn say_named(&self, terminal: &mut Terminal) {
         let spec = self.spec;
         let can_be_copied = |key: &&str| {
@@ -125,10 +133,13 @@ impl Applied<'_> {
             let volume = self.volumes().find(|volume| volume.name == key);
             if let Some(waits) = volume.and_then(|volume| self.waits_for(volume, &format!("volume `{key}`"))) {
                 terminal.notice(NoticeKind::NoFailover, waits);
-                hint(
-                    terminal,
-                    &format!("to keep a standby copy on another host, add `{STANDBY}` to `volumes.{key}`. {PROMOTION}"),
-                );
+                let how = match self.can_have_follower() {
+                    true => format!("to fail over with every commit, add `{SYNC_STANDBY}` to `volumes.{key}`"),
+                    false => format!(
+                        "to keep a standby copy on another host, add `{STANDBY}` to `volumes.{key}`. {PROMOTION}"
+                    ),
+                };
+                hint(terminal, &how);
             }
         }
     }
