@@ -1,5 +1,6 @@
 //! Has a node run restic: saves volumes and the cluster's state, restores and checks.
 
+use futures_util::FutureExt;
 use proto::command;
 use proto::compat::versions::OWN_SNAPSHOTS;
 use proto::id::{NodeId, ProjectName, ServiceKey};
@@ -115,6 +116,7 @@ impl Copier {
         backup::check_group(&state, &now, &policy.target).map_err(Status::failed_precondition)?;
         // A backup is of use to a restore to a time only if the chain has begun before it.
         self.ship_now(&now, progress).await;
+        self.warn_of_unshipped_log(&now, progress);
         let copied = self.back_up(&now, &BackupPolicy { keep: Default::default(), ..policy }, progress).await?;
         self.ship_past_backup(&now, progress).await;
         Ok(copied)
@@ -260,8 +262,13 @@ impl Copier {
             seed_bytes: 0,
             replay,
         });
-        progress.cancellable(self.follow(mirror.node, &mirror.name, self.restic(&target, download)?, progress)).await?;
+        let downloaded = self.follow(mirror.node, &mirror.name, self.restic(&target, download)?, progress);
+        progress.cancellable(downloaded).await?.warnings.into_iter().for_each(|warning| progress.warn(warning));
         drop(pieces);
+        // The chain ends with the replacement, and an operator who has chosen the wrong time may need its last part.
+        if let Some(group) = destination(Some(mirror.node))?.replaced {
+            progress.cancellable(self.ship_now(&group, progress).map(Ok)).await?;
+        }
         // The download may have taken hours.
         match destination(Some(mirror.node))?.replaced {
             Some(group) => {

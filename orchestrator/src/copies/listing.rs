@@ -1,6 +1,7 @@
 //! Has a node list the snapshots of a backup target.
 
 use proto::copies::wal::Piece;
+use proto::id::NodeId;
 use proto::v1;
 use proto::v1::mirror_action::Step;
 use proto::v1::restic_step::Command as Restic;
@@ -55,10 +56,20 @@ impl Copier {
 
     /// The pieces of write-ahead logs. An empty `project` means all.
     pub(super) async fn pieces(&self, name: &str, project: &str, clusters: Clusters) -> Result<Vec<Piece>, Status> {
+        let node = wal::any_node(&self.state(), &self.target(name)?.location).map_err(Status::failed_precondition)?;
+        let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
+        self.pieces_through(node, name, project, clusters).await
+    }
+
+    pub(super) async fn pieces_through(
+        &self,
+        node: NodeId,
+        name: &str,
+        project: &str,
+        clusters: Clusters,
+    ) -> Result<Vec<Piece>, Status> {
         let (target, state) = (self.target(name)?, self.state());
         let tag = snapshot_tags::filter(state.cluster().filter(|_| clusters == Clusters::Own), project, "", "").tag;
-        let node = wal::any_node(&state, &target.location).map_err(Status::failed_precondition)?;
-        let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
         let (mut pieces, mut since_unix_ms) = (BTreeMap::new(), 0);
         loop {
             let step = self.restic(&target, Restic::WalList(v1::WalList { tag: tag.clone(), since_unix_ms }))?;

@@ -50,11 +50,11 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
 }
 
 /// A piece lacks the tag `wherry`, so no version lists it as a backup, or counts it in `keep`.
-pub(super) fn of_piece(state: &State, group: &Group, copy: &GoodCopy) -> Vec<String> {
+pub(super) fn of_piece(state: &State, group: &Group, copy: &GoodCopy, pass: u64) -> Vec<String> {
     let names = ["project=", "project-id=", "volume=", "cluster=", "epoch=", "taken="];
     let mut tags = write(state, Some(group), copy);
     tags.retain(|tag| names.iter().any(|name| tag.starts_with(name)));
-    [tags, vec!["wherry-wal".to_owned(), format!("wal-pass={}", state.revision().0)]].concat()
+    [tags, vec!["wherry-wal".to_owned(), format!("wal-pass={pass}")]].concat()
 }
 
 pub(super) fn of_bases(bases: &BTreeMap<String, v1::WalBase>) -> Vec<String> {
@@ -70,7 +70,10 @@ pub(super) fn read_piece(state: &State, target: &str, snapshot: &v1::ResticSnaps
         pass: number("wal-pass")?,
         from_lsn: number("wal-from")?,
         to_lsn: number("wal-to")?,
+        since_unix_ms: number("wal-since")?,
         until_unix_ms: number("wal-until")?,
+        timeline: value("wal-timeline")?.parse().ok()?,
+        mark: value("wal-mark")?.to_owned(),
     })
 }
 

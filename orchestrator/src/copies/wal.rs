@@ -9,6 +9,7 @@ use proto::spec::BackupPolicy;
 use proto::v1::restic_step::Command as Restic;
 use proto::v1::{self, BackupProvenance, BackupSnapshot};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -18,6 +19,7 @@ use super::{CAUSE_MAX_BYTES, Clusters, Copier, NO_MIRROR, snapshot_tags};
 use crate::engine::State;
 use crate::engine::copies::wal::{self, WalWork};
 use crate::engine::copies::{Group, Work, backup, origin};
+use crate::engine::lineage::COUNTER_MAX;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyPlace};
 use crate::engine::model::wal::{Position, Shipment, WalChange};
@@ -25,7 +27,11 @@ use crate::engine::model::wal::{Position, Shipment, WalChange};
 /// Bounds the length of restic's command line.
 const FORGOTTEN_AT_ONCE: usize = 1_000;
 /// A node's words go into State.
-const DIGEST_MAX_BYTES: usize = 64;
+const DIGEST_MAX_BYTES: usize = 128;
+/// If the last pass is older, another one may have followed that State does not know of.
+const RECENT_MS: u64 = 45_000;
+/// A host that resumes from a snapshot of its memory notices nothing until its clock is corrected.
+const PASSES_PER_LISTING: u32 = 20;
 /// How long an operator's command waits for a pass that it can do without.
 const PASS_AWAITED: Duration = Duration::from_secs(60);
 
@@ -105,6 +111,19 @@ impl Copier {
         }
     }
 
+    /// Only a database that runs can ship its log.
+    pub(super) fn warn_of_unshipped_log(&self, group: &Group, progress: &Progress) {
+        let state = self.state();
+        let is_stopped = |volume: &&Volume| wal::chain(&state, volume).is_some() && wal::task(&state, volume).is_none();
+        for volume in group.volumes().iter().filter(is_stopped) {
+            progress.warn(format!(
+                "the write-ahead log of {} was not shipped, because the database is not running. Its last seconds \
+                 cannot be restored with --at until it has run again on this data",
+                volume.key.title()
+            ));
+        }
+    }
+
     /// Ships the log far enough that the backup which has just been taken begins a span.
     pub(super) async fn ship_past_backup(&self, group: &Group, progress: &Progress) {
         if !bases(&self.state(), group).is_empty() {
@@ -123,15 +142,21 @@ impl Copier {
         let about = self.good_copy(CopyPlace::Target(destination.target.clone()), &Default::default());
         // Servers that went back to a snapshot use their revisions again, so the time is a part of it.
         let unique = format!("{:?}", (state.cluster(), state.revision(), &volume.docker_name, about.taken_at));
+        let end = match chain {
+            Some(chain) => Some(Box::pin(self.end_of(&chain.last, volume)).await?),
+            None => None,
+        };
+        // Passes are ordered by revisions, unless the servers have gone back and use those a second time.
+        self.last_pass.fetch_max(state.revision().0, Relaxed);
+        let pass = self.last_pass.fetch_add(1, Relaxed) + 1;
         let ship = v1::WalShip {
             task: task.id.0,
             volume: volume.docker_name.clone(),
             series: origin::series(&state, &format!("{}-wal", group.project()), Some(&group.lineage()), state.epoch()),
-            tags: snapshot_tags::of_piece(&state, group, &about),
+            tags: snapshot_tags::of_piece(&state, group, &about, pass),
             chain: chain.map(|chain| chain.last.chain.clone()).unwrap_or_default(),
-            shipped: chain.map(|chain| chain.last.end.clone()).map(|Position { system_id, timeline, lsn, digest }| {
-                v1::WalPosition { system_id, timeline, lsn, digest }
-            }),
+            shipped: end,
+            recorded_lsn: chain.map_or(0, |chain| chain.last.end.lsn),
             start_lsn: chain.map_or(0, |chain| chain.window_lsn),
             next_chain: format!("{:.16}", sha256_hex(unique.as_bytes())),
         };
@@ -146,6 +171,25 @@ impl Copier {
         let (end, until) = (Position { system_id, timeline, lsn, digest }, Wall(shipped.until_unix_ms));
         let shipment = Shipment { chain: shipped.chain, destination, began, from_lsn: shipped.from_lsn, end, until };
         Ok(WalChange::Shipped { shipment, broken })
+    }
+
+    /// Where the chain ends. If State and the volume have gone back to a snapshot together, only the repository knows.
+    async fn end_of(&self, last: &Shipment, volume: &Volume) -> Result<v1::WalPosition, Status> {
+        let Position { system_id, timeline, lsn, digest } = last.end.clone();
+        let recorded = v1::WalPosition { system_id, timeline, lsn, digest };
+        let is_of_this_term = self.raft.leadership().borrow().leading().is_some_and(|term| term.since < last.began);
+        let is_recent = self.clock.wall().0.abs_diff(last.until.0) <= RECENT_MS;
+        if is_of_this_term && is_recent && !(volume.wal.untrimmed + 1).is_multiple_of(PASSES_PER_LISTING) {
+            return Ok(recorded);
+        }
+        let (target, project) = (&last.destination.target, volume.key.project.as_str());
+        let pieces = self.pieces_through(volume.key.node, target, project, Clusters::Own).await?;
+        let highest = pieces.iter().map(|piece| piece.pass).filter(|pass| *pass <= COUNTER_MAX).max();
+        self.last_pass.fetch_max(highest.unwrap_or(0), Relaxed);
+        let later = pieces.into_iter().filter(|piece| piece.chain == last.chain && piece.until_unix_ms > last.until.0);
+        Ok(later.max_by_key(|piece| piece.pass).map_or(recorded, |Piece { timeline, to_lsn, mark, .. }| {
+            v1::WalPosition { system_id, timeline, lsn: to_lsn, digest: mark }
+        }))
     }
 
     async fn trim(&self, volume: &Volume) -> Result<WalChange, Status> {
@@ -221,7 +265,7 @@ impl Copier {
     ) -> Result<Vec<v1::RestorableSpan>, Status> {
         let Some(base) = backups.iter().find(|backup| !backup.wal.is_empty()) else { return Ok(Vec::new()) };
         let pieces = self.pieces(&base.target, project, clusters).await?;
-        Ok(archive::runs(&pieces, backups).iter().filter_map(archive::Run::span).collect())
+        Ok(archive::spans(&archive::runs(&pieces, backups)))
     }
 
     /// What brings a directory of a backup to a time, or else to the end of its chain. The caller has claimed the

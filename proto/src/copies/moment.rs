@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::choice::Refusal;
+use super::short_id;
 use crate::v1::{self, BackupProvenance, BackupSnapshot, PlanRestoreRequest, RestorableSpan};
 
 /// The newest backup that can be brought to the time, with only the volume that is asked for. `show` formats a time.
@@ -22,7 +23,10 @@ pub fn choose(
     let all = Vec::from_iter(listed.spans.iter().filter(|s| s.project == asked.project && s.volume == asked.volume));
     if all.is_empty() {
         let refusal = Refusal::new(format!("{title} cannot be restored to a time: no backup has its write-ahead log"));
-        return Err(refusal.hint("that needs `wal` under the volume's `backup` key; omit --at to restore a snapshot"));
+        return Err(refusal.hint(
+            "if the volume has `wal` under its `backup` key, run `ctl backup run` while the database runs, and try \
+             again. Otherwise, omit --at to restore a snapshot",
+        ));
     }
     let is_foreign = |span: &RestorableSpan| span.provenance() == BackupProvenance::Foreign;
     // Another cluster's project of this name may be anything, so it does not fill the gaps of this one.
@@ -30,8 +34,8 @@ pub fn choose(
     let is_meant =
         |span: &RestorableSpan| asked.from.as_ref().map_or(is_foreign(span) != has_own, |from| span.origin == *from);
     let has_time = |span: &RestorableSpan| (span.from_unix_ms..=span.until_unix_ms).contains(&at_unix_ms);
-    let found = Vec::from_iter(all.iter().copied().filter(|span| is_meant(span) && has_time(span)));
-    let lines = all.iter().map(|span| {
+    let mut found = Vec::from_iter(all.iter().copied().filter(|span| is_meant(span) && has_time(span)));
+    let lines = all.iter().filter(|span| !span.clock_in_doubt).map(|span| {
         let of =
             if is_foreign(span) { format!(", with `{}`", command!("--from {}", span.origin)) } else { String::new() };
         format!("it can be restored from {} to {}{of}", show(span.from_unix_ms), show(span.until_unix_ms))
@@ -40,7 +44,7 @@ pub fn choose(
         let refusal = Refusal::new(format!("several other clusters have the log of {title}; nothing was changed"));
         return Err(refusal.lines(lines).hint("one may be a staging cluster; choose the cluster with --from CLUSTER"));
     }
-    let base = found.iter().min_by_key(|span| (span.provenance(), Reverse(span.from_unix_ms))).and_then(|span| {
+    let base_of = |span: &RestorableSpan| {
         let is_named = |id: &str| id.starts_with(asked.snapshot.as_deref().unwrap_or_default());
         let (id, _) = span
             .bases
@@ -50,9 +54,34 @@ pub fn choose(
         let mut base = listed.backups.iter().find(|backup| backup.id == *id && backup.target == span.target)?.clone();
         base.volumes.retain(|key, _| *key == asked.volume);
         Some(base).filter(|base| !base.volumes.is_empty())
-    });
+    };
+    // A doubted span that ends in the future was dated by a clock that was ahead, so another span is the right one.
+    let present = all.iter().filter(|span| is_meant(span) && !span.clock_in_doubt).map(|span| span.until_unix_ms).max();
+    let has_other = found.iter().any(|span| !span.clock_in_doubt);
+    let is_open = |span: &&RestorableSpan| span.clock_in_doubt && (!has_other || Some(span.until_unix_ms) <= present);
+    if asked.snapshot.is_none() && found.iter().any(is_open) {
+        let choices = found.iter().filter_map(|span| {
+            let when = if span.clock_in_doubt { "before" } else { "after" };
+            let option = command!("--snapshot {}", short_id(&base_of(span)?));
+            Some(format!("`{option}` goes by the clock as it was {when} it was set back"))
+        });
+        let refusal = Refusal::new(format!(
+            "the clock of the host of {title} may have been wrong at {at}, so a restore could lack commits; nothing \
+             was changed"
+        ));
+        let hint = "choose a time that `ctl backup list` does not doubt, or add that option, restore with --as, and \
+                    check the result";
+        return Err(refusal.lines(choices).hint(hint));
+    }
+    found.sort_by_key(|span| (span.clock_in_doubt, span.provenance(), Reverse(span.from_unix_ms)));
+    let base = found.iter().find_map(|span| base_of(span));
     let refusal = || Refusal::new(format!("{title} cannot be restored to {at}; nothing was changed"));
+    let is_past_end = has_own && all.iter().all(|span| is_foreign(span) || span.until_unix_ms < at_unix_ms);
     let hint = match found.is_empty() {
+        true if is_past_end => {
+            "the newest log may still be on the database's host. To ship it, start the database if it is stopped, and \
+             run `ctl backup run`. Otherwise, choose one of these times"
+        }
         true => "choose one of these times",
         false => "omit --snapshot, or choose a snapshot from between the start of the span and that time",
     };
@@ -64,7 +93,7 @@ mod tests {
     use super::*;
     use BackupProvenance::{Foreign, Own};
 
-    fn chosen(spans: &[(&str, BackupProvenance, u64, u64)], from: Option<&str>, at: u64) -> String {
+    fn listed(spans: &[(&str, BackupProvenance, u64, u64)]) -> v1::ListBackupsResponse {
         let mut listed = v1::ListBackupsResponse::default();
         for &(origin, provenance, from_unix_ms, until_unix_ms) in spans {
             let bases = [from_unix_ms, from_unix_ms + 5].map(|from| (format!("{origin}{from}"), from));
@@ -81,8 +110,16 @@ mod tests {
                 ..Default::default()
             });
         }
-        let asked = PlanRestoreRequest { volume: "d".to_owned(), from: from.map(Into::into), ..Default::default() };
-        choose(&asked, at, &listed, |at| at.to_string()).map_or_else(|why| why.lines.join("; "), |base| base.id)
+        listed
+    }
+
+    fn answer(listed: &v1::ListBackupsResponse, asked: PlanRestoreRequest, at: u64) -> String {
+        let asked = PlanRestoreRequest { volume: "d".to_owned(), ..asked };
+        choose(&asked, at, listed, |at| at.to_string()).map_or_else(|why| why.lines.join("; "), |base| base.id)
+    }
+
+    fn chosen(spans: &[(&str, BackupProvenance, u64, u64)], from: Option<&str>, at: u64) -> String {
+        answer(&listed(spans), PlanRestoreRequest { from: from.map(Into::into), ..Default::default() }, at)
     }
 
     #[test]
@@ -96,8 +133,17 @@ mod tests {
     }
 
     #[test]
-    fn a_span_that_was_ended_by_a_clock_which_was_ahead_gives_way_to_the_next() {
-        assert_eq!(chosen(&[("a", Own, 10, 900), ("a", Own, 30, 40)], None, 32), "a30");
+    fn a_time_at_which_the_clock_may_have_been_wrong_needs_a_named_snapshot() {
+        let chosen = |doubted_until, snapshot: Option<&str>, at| {
+            let mut listed = listed(&[("a", Own, 10, doubted_until), ("a", Own, 30, 40)]);
+            listed.spans[0].clock_in_doubt = true;
+            answer(&listed, PlanRestoreRequest { snapshot: snapshot.map(Into::into), ..Default::default() }, at)
+        };
+        let before = "`--snapshot a15` goes by the clock as it was before it was set back";
+        assert_eq!([20, 32, 41].map(|at| chosen(900, None, at)), [before, "a30", before]);
+        let both = format!("{before}; `--snapshot a30` goes by the clock as it was after it was set back");
+        assert_eq!([32, 34].map(|at| chosen(33, None, at)), [&both, "a30"]);
+        assert_eq!(["a15", "a30"].map(|id| chosen(33, Some(id), 32)), ["a15", "a30"]);
     }
 
     #[test]

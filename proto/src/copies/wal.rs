@@ -2,14 +2,18 @@
 //! snapshots, and which snapshots the retention must keep. `mirror.proto` defines chains and pieces.
 //!
 //! # Guarantees
-//! A span never reaches over a missing piece, and the retention never shortens a span after its horizon.
+//! A span never reaches over a missing piece, and the retention never shortens a span after its horizon. If the clock
+//! was set back into a span, the part that it may have skipped or shown twice is marked.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::v1::{BackupSnapshot, RestorableSpan, WalBase};
 
 /// The leader's clock dates a backup, and the database's clock dates its commits.
 pub const BASE_MARGIN_MS: u64 = 1_000;
+/// The clocks of two hosts may differ by this much.
+const SKEW_MS: u64 = 2_000;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Piece {
@@ -20,7 +24,12 @@ pub struct Piece {
     pub pass: u64,
     pub from_lsn: u64,
     pub to_lsn: u64,
+    /// When the chain began and when the piece ends, both by the database's clock.
+    pub since_unix_ms: u64,
     pub until_unix_ms: u64,
+    /// With `to_lsn`, these are its `WalPosition`.
+    pub timeline: u32,
+    pub mark: String,
 }
 
 /// Pieces of one chain that follow each other without a hole.
@@ -44,6 +53,24 @@ pub fn runs<'a>(pieces: &'a [Piece], backups: &'a [BackupSnapshot]) -> Vec<Run<'
     }
     let unbroken = chains.values().flat_map(|chain| chain.chunk_by(|one, next| next.from_lsn <= one.to_lsn));
     unbroken.map(|pieces| Run::new(pieces, backups)).collect()
+}
+
+/// A run is split where the doubt about its clock begins.
+pub fn spans(runs: &[Run]) -> Vec<RestorableSpan> {
+    let mut newest_first = Vec::from_iter(runs);
+    newest_first
+        .sort_by_key(|run| (&run.last().snapshot.project, &run.last().snapshot.volumes, Reverse(run.last().pass)));
+    // For each database, the earliest beginning of a later chain.
+    let (mut earliest, mut spans) = (BTreeMap::new(), Vec::new());
+    for chain in newest_first.chunk_by(|one, other| one.last().chain == other.last().chain) {
+        let Piece { snapshot, since_unix_ms, .. } = chain[0].last();
+        let BackupSnapshot { origin, project, volumes, of_earlier_project, .. } = snapshot;
+        let later = earliest.entry((origin, project, volumes, of_earlier_project)).or_insert(u64::MAX);
+        spans.extend(chain.iter().flat_map(|run| run.spans(later.saturating_add(SKEW_MS))));
+        *later = *since_unix_ms.min(later);
+    }
+    spans.reverse();
+    spans
 }
 
 impl BackupSnapshot {
@@ -77,9 +104,10 @@ impl<'a> Run<'a> {
         !self.bases.is_empty()
     }
 
-    pub fn span(&self) -> Option<RestorableSpan> {
-        let Piece { snapshot, until_unix_ms, .. } = self.last();
-        let bases = self.bases.iter().map(|(base, _)| (base.id.clone(), restorable_from(base)));
+    fn span(&self) -> Option<RestorableSpan> {
+        let Piece { snapshot, since_unix_ms, until_unix_ms, .. } = self.last();
+        // The database's clock may be far ahead of the leader's.
+        let bases = self.bases.iter().map(|(base, _)| (base.id.clone(), restorable_from(base).max(*since_unix_ms)));
         let bases = BTreeMap::from_iter(bases.filter(|(_, from)| from <= until_unix_ms));
         Some(RestorableSpan {
             target: snapshot.target.clone(),
@@ -91,7 +119,19 @@ impl<'a> Run<'a> {
             provenance: snapshot.provenance,
             of_earlier_project: snapshot.of_earlier_project,
             bases,
+            clock_in_doubt: false,
         })
+    }
+
+    /// The part that is in doubt, because the clock has later shown `repeated_ms`, and the part before it.
+    fn spans(&self, repeated_ms: u64) -> Vec<RestorableSpan> {
+        let Some(whole) = self.span() else { return Vec::new() };
+        let ends = self.pieces.iter().map(|piece| piece.until_unix_ms);
+        let certain = ends.rev().find(|until| *until <= repeated_ms).unwrap_or(0);
+        let from_unix_ms = whole.from_unix_ms.max(certain.saturating_add(1));
+        let doubted = RestorableSpan { from_unix_ms, clock_in_doubt: true, ..whole.clone() };
+        let parts = [doubted, RestorableSpan { until_unix_ms: certain, ..whole }];
+        parts.into_iter().filter(|part| part.from_unix_ms <= part.until_unix_ms).collect()
     }
 
     /// The pieces that bring the backup with this id to a time, if the run can.
@@ -130,7 +170,9 @@ mod tests {
             let volumes = [("d".to_owned(), "p_d".to_owned())].into();
             let snapshot = BackupSnapshot { id: format!("p{pass}"), volumes, ..Default::default() };
             let (from_lsn, to_lsn) = (*from_lsn, *to_lsn);
-            Piece { snapshot, chain: chain.to_string(), pass, from_lsn, to_lsn, until_unix_ms: until * 1_000 }
+            let (chain, until_unix_ms) = (chain.to_string(), until * 1_000);
+            let since_unix_ms = if chain == "a" { 0 } else { 55_000 };
+            Piece { snapshot, chain, pass, from_lsn, to_lsn, since_unix_ms, until_unix_ms, ..Piece::default() }
         };
         // The repository's order is that of the nodes' clocks, which must not matter.
         Vec::from_iter((0..).zip(all).map(piece)).into_iter().rev().collect()
@@ -148,7 +190,7 @@ mod tests {
     }
 
     fn spans(pieces: &[Piece], bases: &[BackupSnapshot]) -> Vec<(u64, u64)> {
-        let spans = runs(pieces, bases).into_iter().filter_map(|run| run.span());
+        let spans = super::spans(&runs(pieces, bases)).into_iter();
         spans.map(|span| (span.from_unix_ms / 1_000, span.until_unix_ms / 1_000)).collect()
     }
 
@@ -175,6 +217,19 @@ mod tests {
         pieces.retain(|piece| piece.snapshot.id != "p2");
         assert_eq!(spans(&pieces, &bases), [(12, 20), (45, 50)]);
         assert_eq!(["b0", "b1"].map(|base| replayed(&pieces, &bases, base, 35)), [None, None]);
+    }
+
+    #[test]
+    fn the_times_that_a_clock_may_have_skipped_or_repeated_are_in_doubt() {
+        let found = |first_until, second_until| {
+            let pieces = pieces(&[("a", 0, 20, first_until), ("a", 16, 40, second_until), ("b", 32, 50, 950)]);
+            let spans = super::spans(&runs(&pieces, &bases(&[("a", 5, 12), ("b", 35, 50)])));
+            Vec::from_iter(spans.iter().map(|span| (span.from_unix_ms, span.until_unix_ms, span.clock_in_doubt)))
+        };
+        let later = (55_000, 950_000, false);
+        assert_eq!(found(20, 57), [(12_000, 57_000, false), later]);
+        assert_eq!(found(20, 9_000), [(12_000, 20_000, false), (20_001, 9_000_000, true), later]);
+        assert_eq!(found(58, 900), [(12_000, 900_000, true), later]);
     }
 
     #[test]

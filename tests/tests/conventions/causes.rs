@@ -27,6 +27,7 @@ const FOREIGN: &[&str] = &[
     "wrong password or no key found", " returned error, retrying after ", "restic ",
     // PostgreSQL's messages in a replay, and its history of timelines.
     "consistent recovery state reached at ", "recovery stopping before ", "no recovery target specified",
+    r#"1: half_dropped = \""#,
     // The kernel and firewalls.
     " kB", "frozen 1", "char: ", "goto ", "### tuple ### ", "target: ACCEPT",
     r#"port="{port}" protocol="{protocol}" accept"#,

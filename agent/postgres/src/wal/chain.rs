@@ -2,14 +2,20 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::ControlFlow;
 
 use super::layout::{Layout, Segment};
+use super::records::{Kind, Record, microseconds};
 use crate::Lsn;
 
 /// Twice as much as a slot may keep.
 pub const PIECE_MAX_BYTES: u64 = 32 << 30;
 const SET_BACK_MS: u64 = 2_000;
-/// A mark must fit the 64 bytes that the leader keeps.
+/// The database's clock and the uptime are not read at the same instant.
+const JUMP_MIN_MS: u64 = 30_000;
+/// A commit can stall after it has read the clock, and a backup may pause it for a minute.
+const STALL_MAX_MS: u64 = 90_000;
+/// A mark must fit the 128 bytes that the leader keeps.
 const DIGEST_DIGITS: usize = 30;
 
 /// What a piece holds, and what a replay needs on a cluster that has never run the database.
@@ -57,27 +63,49 @@ pub struct Saved {
     pub system_id: u64,
     pub timeline: u32,
     pub lsn: u64,
+    /// What was saved after this position may be damaged, because its pass did not report a success.
+    pub intact_lsn: u64,
     pub mark: Mark,
 }
 
 /// What a node notes about the end of a piece. The leader keeps it as a text, and hands it to the next pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mark {
-    pub node: u64,
+    /// See `End::confirmed_lsn`.
+    pub confirmed_lsn: u64,
+    /// When the chain began and when the piece ends, both by the database's clock.
+    pub since_unix_ms: u64,
     pub until_unix_ms: u64,
+    pub uptime: Uptime,
     /// Of the bytes of the last segment that lie before the end.
     pub digest: String,
 }
 
+/// A clock that cannot be set. Only two readings from one boot of a machine can be compared.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Uptime {
+    pub boot: u64,
+    pub seconds: u64,
+}
+
 impl Mark {
     pub fn text(&self) -> String {
-        format!("{:x}.{:x}.{}", self.node, self.until_unix_ms, self.digest)
+        let Mark { confirmed_lsn, since_unix_ms, until_unix_ms, uptime: Uptime { boot, seconds }, digest } = self;
+        format!("{confirmed_lsn:x}.{since_unix_ms:x}.{until_unix_ms:x}.{boot:x}.{seconds:x}.{digest}")
     }
 
     pub fn parse(text: &str) -> Option<Mark> {
         let mut parts = text.split('.');
         let mut number = || u64::from_str_radix(parts.next()?, 16).ok();
-        Some(Mark { node: number()?, until_unix_ms: number()?, digest: parts.next()?.to_owned() })
+        let (confirmed_lsn, since_unix_ms, until_unix_ms) = (number()?, number()?, number()?);
+        let uptime = Uptime { boot: number()?, seconds: number()? };
+        Some(Mark { confirmed_lsn, since_unix_ms, until_unix_ms, uptime, digest: parts.next()?.to_owned() })
+    }
+
+    /// What the database's clock shows at `uptime` if nobody has set it.
+    fn expected_at(&self, uptime: Uptime) -> Option<u64> {
+        let elapsed = uptime.seconds.checked_sub(self.uptime.seconds).filter(|_| uptime.boot == self.uptime.boot)?;
+        Some(self.until_unix_ms.saturating_add(elapsed.saturating_mul(1_000)))
     }
 }
 
@@ -89,6 +117,8 @@ pub enum Break {
     Deleted,
     /// A replay stops at the first commit after its time, so it would never get past those from before the jump.
     ClockSetBack,
+    /// The commits on one side of the jump have wrong dates.
+    ClockSetForward,
 }
 
 impl fmt::Display for Break {
@@ -100,6 +130,7 @@ impl fmt::Display for Break {
             }
             Break::Deleted => "the database deleted a part of its log before that was saved",
             Break::ClockSetBack => "the clock of the database's host was set back",
+            Break::ClockSetForward => "the clock of the database's host was set forward",
         })
     }
 }
@@ -108,6 +139,8 @@ impl fmt::Display for Break {
 pub trait Log {
     fn has(&self, segment: &Segment) -> bool;
     fn digest(&self, segment: &Segment) -> Option<String>;
+    /// See `records::read`. `None` if a file cannot be read.
+    fn read(&self, part: (u64, u64), take: impl FnMut(Record) -> ControlFlow<()>) -> Option<ControlFlow<()>>;
 }
 
 pub fn digest_before(log: &impl Log, layout: &Layout, lsn: u64) -> Option<String> {
@@ -116,20 +149,26 @@ pub fn digest_before(log: &impl Log, layout: &Layout, lsn: u64) -> Option<String
 }
 
 /// Where a piece that continues `saved` begins: at `preferred` if the log still reaches back so far. `now` describes
-/// the log, which is on `node`.
-pub fn continuation(log: &impl Log, now: &Manifest, saved: &Saved, preferred: u64, node: u64) -> Result<u64, Break> {
+/// the log at `uptime`.
+pub fn continuation(
+    log: &impl Log,
+    now: &Manifest,
+    uptime: Uptime,
+    saved: &Saved,
+    preferred: u64,
+) -> Result<u64, Break> {
     let layout = &now.layout;
     if now.system_id != saved.system_id {
         return Err(Break::OtherDatabase);
     }
     // After a failover, the saved log can end with changes that never reached the follower. None was acknowledged.
-    // A recovery by hand that simply ran out of log leaves the same history file, but the database stays on its node.
-    let may_be_failover = node != saved.mark.node && !layout.rewound.contains(&saved.timeline);
+    // A recovery by hand that simply ran out of log leaves the same history file, but it loses confirmed changes.
+    let is_rewound = layout.rewound.iter().any(|left| *left >= saved.timeline);
     let shared = layout.shared_with(saved.timeline).ok_or(Break::Replaced)?.min(saved.lsn);
-    if shared > now.end || shared < saved.lsn && !may_be_failover {
+    if is_rewound || !(saved.mark.confirmed_lsn..=now.end).contains(&shared) {
         return Err(Break::Replaced);
     }
-    let needed = layout.last_segment_start(shared);
+    let needed = layout.last_segment_start(shared.min(saved.intact_lsn));
     let is_kept =
         |from: &u64| now.end - from <= PIECE_MAX_BYTES && layout.segments(*from, now.end).all(|s| log.has(&s));
     let from = [layout.segment_start(preferred).min(needed), needed].into_iter().find(is_kept);
@@ -137,10 +176,29 @@ pub fn continuation(log: &impl Log, now: &Manifest, saved: &Saved, preferred: u6
     if shared == saved.lsn && digest_before(log, layout, shared).as_ref() != Some(&saved.mark.digest) {
         return Err(Break::Replaced);
     }
-    if now.until_unix_ms.saturating_add(SET_BACK_MS) < saved.mark.until_unix_ms {
+    let expected = saved.mark.expected_at(uptime).unwrap_or(now.until_unix_ms);
+    if now.until_unix_ms.saturating_add(SET_BACK_MS) < saved.mark.until_unix_ms
+        || now.until_unix_ms.saturating_add(JUMP_MIN_MS) < expected
+        || goes_back(log, (shared, now.end), saved.mark.until_unix_ms).ok_or(Break::Deleted)?
+    {
         return Err(Break::ClockSetBack);
     }
-    Ok(from)
+    if now.until_unix_ms > expected.saturating_add(JUMP_MIN_MS) { Err(Break::ClockSetForward) } else { Ok(from) }
+}
+
+/// Only the commits show a clock that has jumped and been corrected between two passes.
+fn goes_back(log: &impl Log, part: (u64, u64), since_unix_ms: u64) -> Option<bool> {
+    let mut latest = microseconds(since_unix_ms);
+    let read = log.read(part, |record| {
+        if let Kind::End(at) = record.kind {
+            if at.saturating_add(microseconds(STALL_MAX_MS)) < latest {
+                return ControlFlow::Break(());
+            }
+            latest = latest.max(at);
+        }
+        ControlFlow::Continue(())
+    });
+    Some(read?.is_break())
 }
 
 /// Checks that `next` can be replayed after `previous`.

@@ -1,8 +1,8 @@
 //! Saves the write-ahead log in pieces, and brings a copy of a database forward to a time.
 //!
 //! A *piece* is a directory with `manifest.json` and `pg_wal/`, which holds the log between two positions. A *chain* is
-//! a sequence of pieces without a hole. `layout` and `chain` decide, `piece` reads and writes the files, `stop`
-//! finds where a replay ends, and `replay` has PostgreSQL recover.
+//! a sequence of pieces without a hole. `layout` and `chain` decide, `piece` reads and writes the files, `records`
+//! reads what is in them, `stop` finds where a replay ends, and `replay` has PostgreSQL recover.
 //!
 //! # Guarantees
 //! A chain is continued only if the log still has the bytes that were saved last, whatever happened to the volume or to
@@ -12,6 +12,7 @@
 pub mod chain;
 pub mod layout;
 pub mod piece;
+pub mod records;
 pub mod replay;
 pub mod status;
 pub mod stop;

@@ -11,11 +11,13 @@ use proto_model::digest::{hex, sha256_hex};
 use ring::digest::{Context, SHA256};
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::chain::{Log, Manifest, PIECE_MAX_BYTES};
 use super::layout::{Layout, Segment, history_name};
+use super::records::{self, Record};
 use super::status::Settings;
 use crate::{Dir, data_dirs};
 
@@ -104,6 +106,10 @@ impl Log for LiveLog {
             hash.update(&block[..count]);
         }
         (file.limit() == 0).then(|| hex(hash.finish().as_ref()))
+    }
+
+    fn read(&self, part: (u64, u64), take: impl FnMut(Record) -> ControlFlow<()>) -> Option<ControlFlow<()>> {
+        records::read(&self.layout, part, |name| self.dir.file(name), take).ok()
     }
 }
 

@@ -24,6 +24,8 @@ const PREPARED_TRANSACTIONS_MIN: u32 = 1_000;
 const CHECKPOINT_REDO_OFFSET: usize = 40;
 const CHECKPOINT_TIMELINE_OFFSET: usize = 48;
 const LINE_MAX_BYTES: usize = 300;
+/// `DROP DATABASE` marks its database like this long before it commits.
+const HALF_DROPPED: &str = "SELECT datname AS half_dropped FROM pg_catalog.pg_database WHERE datconnlimit = -2 LIMIT 4";
 
 #[derive(Debug)]
 pub struct Replay {
@@ -50,11 +52,12 @@ pub struct Transcript {
     has_stopped_at_target: bool,
     failure: Option<String>,
     last_line: String,
+    warnings: Vec<String>,
 }
 
 pub fn command() -> Vec<String> {
-    let settings = format!("config_file={LOG_MOUNT}/replay.conf");
-    ["postgres", "--single", "-D", DATA_MOUNT, "-c", &settings, "template1"].map(str::to_owned).into()
+    let server = format!("postgres --single -D {DATA_MOUNT} -c config_file={LOG_MOUNT}/replay.conf template1");
+    ["sh", "-c", &format!("echo '{HALF_DROPPED}' | {server} >&2")].map(str::to_owned).into()
 }
 
 /// A segment is removed once it is in `pg_wal`, so it takes space only once.
@@ -120,13 +123,14 @@ impl Replay {
         Ok(Replay { data, auto_settings, leaves_at, user: format!("{uid}:{gid}") })
     }
 
-    /// After the container has exited. Blocks.
-    pub fn finish(self, transcript: &Transcript, exit_code: i32) -> io::Result<()> {
+    /// After the container has exited. Returns warnings. Blocks.
+    pub fn finish(self, transcript: Transcript, exit_code: i32) -> io::Result<Vec<String>> {
         transcript.verdict(exit_code, self.leaves_at).map_err(io::Error::other)?;
         if fs::symlink_metadata(self.data.path().join(RECOVERY_SIGNAL)).is_ok() {
             return Err(io::Error::other("PostgreSQL exited before it had finished its recovery"));
         }
-        self.auto_settings.map_or(Ok(()), |settings| self.data.write(AUTO_SETTINGS, &settings))
+        self.auto_settings.map_or(Ok(()), |settings| self.data.write(AUTO_SETTINGS, &settings))?;
+        Ok(transcript.warnings)
     }
 }
 
@@ -162,6 +166,13 @@ impl Transcript {
         self.has_stopped_at_target |= level == "LOG" && text.starts_with("recovery stopping before ");
         if matches!(level, "FATAL" | "PANIC") {
             self.failure.get_or_insert_with(|| text.to_owned());
+        }
+        let dropped = line.trim_start().strip_prefix("1: half_dropped = \"").and_then(|rest| rest.rsplit_once('"'));
+        if let Some((name, _)) = dropped.filter(|_| self.warnings.len() < 4) {
+            self.warnings.push(format!(
+                "the database `{name}` is unusable, because `DROP DATABASE` had already begun at that time. To get it \
+                 back, restore to a time before that command began"
+            ));
         }
         self.last_line = line;
     }

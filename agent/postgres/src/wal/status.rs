@@ -1,5 +1,6 @@
 //! Asks a running database where its log ends, and decides whether that log can be saved.
 
+use crate::reading::ROLE;
 use crate::{ARCHIVE_SLOT, Lsn};
 
 /// One row, for `Settings::parse`. It also works during recovery.
@@ -16,11 +17,21 @@ pub fn settings_query() -> String {
     )
 }
 
-/// Three rows, for `End::parse`. Between the time and the position it commits a transaction, at which a replay to that
-/// time can stop. The restore point makes that commit wait for the disk, and its message is kept out of the log.
-pub const END_QUERY: &str = "SET log_min_messages = fatal; \
-    SELECT floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint; \
-    SELECT txid_current(), pg_create_restore_point('wherry'); \
+/// The first two rows for `End::parse`. It has the session's commits wait for Wherry's follower, but for no other
+/// standby. A session that waits outlives its client, so each pass ends those of earlier ones.
+pub fn time_query() -> String {
+    format!(
+        "SET log_min_messages = fatal; SET application_name = 'wherry-wal'; \
+         SELECT count(pg_terminate_backend(pid)), set_config('synchronous_commit', CASE \
+         WHEN starts_with(current_setting('synchronous_standby_names'), '{ROLE}_') THEN 'on' ELSE 'local' END, false) \
+         FROM pg_stat_activity WHERE application_name = 'wherry-wal' AND pid <> pg_backend_pid(); \
+         SELECT floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint;"
+    )
+}
+
+/// The other two rows, in the same session. It commits a transaction, at which a replay to the time just read can stop.
+/// The restore point makes that commit wait for the disk.
+pub const COMMIT_QUERY: &str = "SELECT txid_current(), pg_create_restore_point('wherry'); \
     SELECT lsn, left(pg_walfile_name(lsn), 8) FROM pg_current_wal_flush_lsn() AS lsn;";
 
 /// Lets the database delete its log before `lsn`. A slot cannot go back, and a lost one has no position.
@@ -52,6 +63,8 @@ pub struct End {
     pub until_unix_ms: u64,
     pub timeline: u32,
     pub lsn: u64,
+    /// A follower that is in sync has the log up to here, so no failover discards any of it.
+    pub confirmed_lsn: u64,
 }
 
 const UNEXPECTED: &str = "PostgreSQL gave an unexpected answer; check that the service runs the official image";
@@ -95,11 +108,12 @@ impl Settings {
 impl End {
     pub fn parse(rows: &[Vec<String>]) -> Result<End, &'static str> {
         let parsed = || {
-            let [time, _, position] = rows else { return None };
+            let [_, time, commit, position] = rows else { return None };
             Some(End {
                 until_unix_ms: time.first()?.parse().ok()?,
                 timeline: u32::from_str_radix(position.get(1)?, 16).ok()?,
                 lsn: position.first()?.parse::<Lsn>().ok()?.0,
+                confirmed_lsn: commit.get(1)?.parse::<Lsn>().ok()?.0,
             })
         };
         parsed().ok_or(UNEXPECTED)

@@ -2,19 +2,21 @@
 
 use proto_model::digest::sha256_hex;
 use std::fs;
+use std::ops::ControlFlow;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use super::chain::{ImageSource, Log, Manifest, Mark, PIECE_MAX_BYTES, Saved, check_link, continuation, digest_before};
+use super::chain::{
+    self, Break, ImageSource, Log, Manifest, Mark, PIECE_MAX_BYTES, Saved, Uptime, check_link, digest_before,
+};
 use super::layout::{Layout, Segment};
 use super::piece::{LiveLog, unpack};
+use super::records::{self, Kind, Pages};
 use super::replay::{Replay, Target, Transcript, leaves_at, start_of};
 use super::status::{End, Settings};
 use super::stop::Search;
 
 const MIB: u64 = 1 << 20;
-const NODE: u64 = 1;
-const OTHER_NODE: u64 = 2;
 /// Timeline 2 begins in the middle of segment 3.
 const HISTORY: &str = "1\t0/380000\tno recovery target specified\n";
 const SWITCH: u64 = 3 * MIB + MIB / 2;
@@ -39,10 +41,12 @@ fn manifest(timeline: u32, from: u64, end: u64) -> Manifest {
     }
 }
 
-/// Has the segments from this number on, all with the same content.
-struct KeptFrom(u64);
+/// Has the segments from this number on, all with the same content, and commits at these Unix times in seconds.
+struct Kept(u64, &'static [i64]);
 
-impl Log for KeptFrom {
+const WHOLE: Kept = Kept(0, &[]);
+
+impl Log for Kept {
     fn has(&self, segment: &Segment) -> bool {
         u64::from_str_radix(&segment.name[8..], 16).unwrap() >= self.0
     }
@@ -50,14 +54,24 @@ impl Log for KeptFrom {
     fn digest(&self, _: &Segment) -> Option<String> {
         Some("same".to_owned())
     }
+
+    fn read(&self, _: (u64, u64), take: impl FnMut(records::Record) -> ControlFlow<()>) -> Option<ControlFlow<()>> {
+        let commit = |at: &i64| records::Record { lsn: 0, previous: 0, kind: Kind::End(at * 1_000_000) };
+        Some(self.1.iter().map(commit).try_for_each(take))
+    }
+}
+
+/// On another boot than that of the mark.
+fn continuation(log: &Kept, now: &Manifest, saved: &Saved, preferred: u64) -> Result<u64, Break> {
+    chain::continuation(log, now, Uptime { boot: 1, seconds: 0 }, saved, preferred)
 }
 
 fn saved(timeline: u32, lsn: u64) -> Saved {
-    Saved { system_id: 7, timeline, lsn, mark: mark("same") }
+    Saved { system_id: 7, timeline, lsn, intact_lsn: lsn, mark: mark("same") }
 }
 
 fn mark(digest: &str) -> Mark {
-    Mark { node: NODE, until_unix_ms: 1, digest: digest.to_owned() }
+    Mark { confirmed_lsn: 1, until_unix_ms: 1, digest: digest.to_owned(), ..Mark::default() }
 }
 
 fn assert_fails<T: std::fmt::Debug>(result: Result<T, impl ToString + std::fmt::Debug>, phrase: &str) {
@@ -77,16 +91,23 @@ fn segments_are_named_after_the_timeline_that_completed_them() {
 
 #[test]
 fn a_piece_reaches_back_as_far_as_is_wanted_and_kept() {
-    let from = |kept, lsn| continuation(&KeptFrom(kept), &manifest(1, 0, 9 * MIB), &saved(1, lsn), 2 * MIB, NODE);
+    let from = |kept, lsn| continuation(&Kept(kept, &[]), &manifest(1, 0, 9 * MIB), &saved(1, lsn), 2 * MIB);
     assert_eq!([from(0, 5 * MIB + 1), from(3, 5 * MIB + 1), from(4, 5 * MIB)], [2, 5, 4].map(|n| Ok(n * MIB)));
     assert_fails(from(6, 5 * MIB + 1), "deleted a part");
     let far = manifest(1, 0, PIECE_MAX_BYTES + 2 * MIB);
-    assert_fails(continuation(&KeptFrom(0), &far, &saved(1, MIB + 1), 0, NODE), "deleted a part");
+    assert_fails(continuation(&WHOLE, &far, &saved(1, MIB + 1), 0), "deleted a part");
+}
+
+#[test]
+fn what_a_pass_without_an_outcome_has_saved_is_saved_again() {
+    let saved = Saved { intact_lsn: 3 * MIB + 1, ..saved(1, 7 * MIB) };
+    let from = |kept| continuation(&Kept(kept, &[]), &manifest(1, 0, 9 * MIB), &saved, 9 * MIB);
+    assert_eq!([from(3), from(4)], [Ok(3 * MIB), Err(Break::Deleted)]);
 }
 
 #[test]
 fn other_content_never_continues_a_chain() {
-    let from = |saved| continuation(&KeptFrom(0), &manifest(1, 0, 9 * MIB), &saved, 0, NODE);
+    let from = |saved| continuation(&WHOLE, &manifest(1, 0, 9 * MIB), &saved, 0);
     assert_fails(from(Saved { system_id: 8, ..saved(1, MIB) }), "another database");
     for other in [Saved { mark: mark("other"), ..saved(1, MIB) }, saved(1, 10 * MIB), saved(2, MIB)] {
         assert_fails(from(other), "replaced or reverted");
@@ -95,29 +116,53 @@ fn other_content_never_continues_a_chain() {
 
 #[test]
 fn a_chain_continues_across_a_failover_from_where_the_timelines_part() {
-    let from = |saved: Saved| continuation(&KeptFrom(0), &manifest(2, 0, 4 * MIB), &saved, saved.lsn, OTHER_NODE);
+    let from = |saved: Saved| continuation(&WHOLE, &manifest(2, 0, 4 * MIB), &saved, saved.lsn);
     assert_eq!([from(saved(1, 2 * MIB + 1)), from(saved(1, 6 * MIB + 1))], [Ok(2 * MIB), Ok(3 * MIB)]);
     assert_fails(from(Saved { mark: mark("other"), ..saved(1, SWITCH) }), "replaced or reverted");
 }
 
 #[test]
 fn a_database_that_was_rewound_by_hand_does_not_continue_its_chain() {
-    let without_target = |lsn| continuation(&KeptFrom(0), &manifest(2, 0, 4 * MIB), &saved(1, lsn), 0, NODE);
-    assert_fails(without_target(6 * MIB), "replaced or reverted");
+    let without_target = |confirmed_lsn| {
+        let saved = Saved { mark: Mark { confirmed_lsn, ..mark("same") }, ..saved(1, 6 * MIB) };
+        continuation(&WHOLE, &manifest(2, 0, 4 * MIB), &saved, 0)
+    };
+    assert_fails(without_target(SWITCH + 1), "replaced or reverted");
     assert_eq!(without_target(SWITCH), Ok(0));
+    // Also if it has discarded only what was not saved yet.
     let layout = Layout::new(MIB, 2, "1\t0/380000\tbefore 2027-01-04 10:41:00+00\n").unwrap();
     let rewound = Manifest { layout, ..manifest(2, 0, 4 * MIB) };
-    assert_fails(continuation(&KeptFrom(0), &rewound, &saved(1, 6 * MIB), 0, OTHER_NODE), "replaced or reverted");
+    assert_fails(continuation(&WHOLE, &rewound, &saved(1, MIB), 0), "replaced or reverted");
+    assert_eq!(continuation(&WHOLE, &rewound, &saved(2, 4 * MIB), 0), Ok(0));
+}
+
+#[test]
+fn a_clock_that_jumped_and_was_corrected_between_two_passes_ends_the_chain() {
+    let from = |commits| continuation(&Kept(0, commits), &manifest(1, 0, 9 * MIB), &saved(1, MIB), 0);
+    assert_eq!(from(&[5, 100, 10, 9_000]), Ok(0));
+    assert_fails(from(&[5, 101, 10, 9_000]), "set back");
+    assert_fails(from(&[-90, 10]), "set back");
 }
 
 #[test]
 fn a_clock_that_was_set_back_ends_the_chain() {
     let from = |until_unix_ms| {
         let mark = Mark::parse(&Mark { until_unix_ms, ..mark("same") }.text()).unwrap();
-        continuation(&KeptFrom(0), &manifest(1, 0, 9 * MIB), &Saved { mark, ..saved(1, MIB) }, 0, NODE)
+        continuation(&WHOLE, &manifest(1, 0, 9 * MIB), &Saved { mark, ..saved(1, MIB) }, 0)
     };
     assert_eq!(from(2_001), Ok(0));
     assert_fails(from(2_002), "set back");
+}
+
+#[test]
+fn a_clock_that_has_left_the_machines_uptime_ends_the_chain() {
+    let from = |boot, until_unix_ms| {
+        let now = Manifest { until_unix_ms, ..manifest(1, 0, 9 * MIB) };
+        chain::continuation(&WHOLE, &now, Uptime { boot, seconds: 100 }, &saved(1, MIB), 0)
+    };
+    let expected = [Err(Break::ClockSetBack), Ok(0), Ok(0), Err(Break::ClockSetForward)];
+    assert_eq!([70_000, 70_001, 130_001, 130_002].map(|until| from(0, until)), expected);
+    assert_eq!(from(1, 9_000_000), Ok(0));
 }
 
 #[test]
@@ -157,9 +202,9 @@ fn a_log_that_cannot_be_replayed_is_refused() {
     {
         assert_fails(with(index, value), phrase);
     }
-    let rows =
-        [&["5"][..], &["9", "0/1"], &["1/A0", "0000000B"]].map(|row| row.iter().map(|&word| word.into()).collect());
-    assert_eq!(End::parse(&rows), Ok(End { until_unix_ms: 5, timeline: 11, lsn: (1 << 32) + 0xA0 }));
+    let rows = [&["0", "on"][..], &["5"], &["9", "0/1"], &["1/A0", "0000000B"]]
+        .map(|row| row.iter().map(|&word| word.into()).collect());
+    assert_eq!(End::parse(&rows), Ok(End { until_unix_ms: 5, timeline: 11, lsn: (1 << 32) + 0xA0, confirmed_lsn: 1 }));
 }
 
 #[test]
@@ -233,7 +278,8 @@ fn a_piece_holds_the_log_up_to_its_end_and_nothing_after() {
     let mut content = fs::read(live.join(SEGMENTS[2])).unwrap();
     let digest = digest_before(&log, &log.layout, END).unwrap();
     assert_eq!(digest, sha256_hex(&content[..70_000])[..30]);
-    assert_eq!(Mark { node: u64::MAX, until_unix_ms: u64::MAX, digest }.text().len(), 64);
+    let longest = format!("{}{digest}", "ffffffffffffffff.".repeat(5));
+    assert!(Mark::parse(&longest).unwrap().text() == longest && longest.len() <= 128);
     assert!(fs::read(root.join("log").join(SEGMENTS[0])).unwrap() == content);
     content[70_000..].fill(0);
     assert!(fs::read(root.join("log").join(SEGMENTS[2])).unwrap() == content);
@@ -303,7 +349,8 @@ fn a_replay_drops_the_slots_and_keeps_the_settings() {
         !["pg_replslot/kept", "postmaster.pid", "postgresql.auto.conf"].iter().any(|name| data.join(name).exists())
     );
     fs::remove_file(data.join("recovery.signal")).unwrap();
-    replay.finish(&transcript, 0).unwrap();
+    transcript.add(b"\t 1: half_dropped = \"a \"shop\"\t(typeid = 19, len = 64)\n");
+    assert!(replay.finish(transcript, 0).unwrap().concat().contains("`a \"shop` is unusable"));
     assert_eq!(fs::read_to_string(data.join("postgresql.auto.conf")).unwrap(), "mine");
 }
 
@@ -324,7 +371,7 @@ fn position(record: usize) -> u64 {
 }
 
 /// `None` if no commit follows the time.
-fn search(records: &[Record], from: u64, until_ms: u64, lost_page: Option<u64>) -> Option<Option<u64>> {
+fn search(records: &[Record], until_ms: u64, lost_page: Option<u64>) -> Option<Option<u64>> {
     let bytes = records.iter().enumerate().flat_map(|(number, &(manager, operation, ms))| {
         let previous = number.checked_sub(1).map_or(0, position).to_ne_bytes();
         let header = [&56_u32.to_ne_bytes()[..], &[0; 4], &previous, &[operation, manager], &[0; 6]].concat();
@@ -332,13 +379,13 @@ fn search(records: &[Record], from: u64, until_ms: u64, lost_page: Option<u64>) 
         data[if operation == 0x10 { 16 } else { 0 }..][..8].copy_from_slice(&(ms * 1_000).to_ne_bytes());
         [&header[..], &[253, 0, 0, 255, 27], &data].concat()
     });
-    let (bytes, mut search) = (Vec::from_iter(bytes), Search::new(from, 946_684_800_000 + until_ms));
+    let (bytes, mut search) = (Vec::from_iter(bytes), Search::new(946_684_800_000 + until_ms));
+    let mut pages = Pages::default();
     for (number, bytes) in (0_u64..).zip(bytes.chunks(64)).filter(|(number, _)| Some(*number) != lost_page) {
         let rest = ((56 - number * 64 % 56) % 56) as u32;
         let (flags, at) = (u16::from(rest > 0).to_ne_bytes(), (number * 88).to_ne_bytes());
         let page = [&[0; 2], &flags[..], &[0; 4], &at, &rest.to_ne_bytes(), &[0; 4], bytes].concat();
-        search.add_page(number * 88, &page);
-        if search.has_passed {
+        if pages.add(number * 88, &page).into_iter().try_for_each(|record| search.add(record)).is_break() {
             return Some(search.found);
         }
     }
@@ -349,19 +396,35 @@ fn search(records: &[Record], from: u64, until_ms: u64, lost_page: Option<u64>) 
 fn a_replay_stops_before_a_lasting_change_that_follows_its_last_commit() {
     let log = [IN_PLACE, commit(5), INSERT, IN_PLACE, DROP_FILES, commit(9), INSERT, commit(12)];
     let early = Some(Some(position(3)));
-    assert_eq!([5, 8, 9, 12].map(|ms| search(&log, 0, ms, None)), [early, early, Some(None), None]);
+    assert_eq!([5, 8, 9, 12].map(|ms| search(&log, ms, None)), [early, early, Some(None), None]);
     let log = [commit(5), IN_PLACE, (1, 0x10, 7), DROP_FILES, commit(9)];
-    assert_eq!([6, 7].map(|ms| search(&log, 0, ms, None)), [1, 3].map(|record| Some(Some(position(record)))));
+    assert_eq!([6, 7].map(|ms| search(&log, ms, None)), [1, 3].map(|record| Some(Some(position(record)))));
 }
 
+/// So commits from before a snapshot's checkpoint do not end a search.
 #[test]
-fn commits_from_before_the_snapshots_checkpoint_do_not_end_the_search() {
-    let log = [commit(100), commit(5), IN_PLACE, commit(9)];
-    assert_eq!(search(&log, position(1), 6, None), Some(Some(position(2))));
+fn only_the_whole_records_of_a_part_are_read() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let page = |number: u64| {
+        let header = [&[0; 8], &(number << 13).to_ne_bytes()[..], &[0; 8]].concat();
+        [header, [&4_084_u32.to_ne_bytes()[..], &[0; 4_084]].concat(), 4_080_u32.to_ne_bytes().into(), vec![0; 4_076]]
+    };
+    fs::write(&file, Vec::from_iter((0..128).flat_map(page).flatten())).unwrap();
+    let read = |from, end| {
+        let mut found = Vec::new();
+        let take = |record: records::Record| {
+            found.push(record.lsn);
+            ControlFlow::Continue(())
+        };
+        assert!(records::read(&layout(1), (from, end), |_| file.reopen(), take).unwrap().is_continue());
+        found
+    };
+    assert_eq!(read(8_192 + 25, 3 * 8_192 - 1), [8_192 + 4_112, 2 * 8_192 + 24]);
+    assert_eq!(read(MIB - 8_192, MIB), [MIB - 8_192 + 24, MIB - 4_080]);
 }
 
 #[test]
 fn a_replay_does_not_stop_early_before_a_damaged_part() {
     let log = [IN_PLACE, INSERT, INSERT, commit(5), INSERT, INSERT, commit(9)];
-    assert_eq!(search(&log, 0, 6, Some(2)), Some(None));
+    assert_eq!(search(&log, 6, Some(2)), Some(None));
 }

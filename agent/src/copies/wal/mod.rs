@@ -41,13 +41,15 @@ pub async fn perform(
         Some(Command::Restore(wanted)) => {
             let mirror = storage.open(name, Purpose::Other, &context.cancel).await?;
             mirror.claim(owner).await?;
+            let mut warnings = Vec::new();
             let replay_all = Box::pin(async {
                 for order in &wanted.replay {
-                    replay::run(context, storage, &restic, &mirror.restored(), order).await?;
+                    warnings.extend(replay::run(context, storage, &restic, &mirror.restored(), order).await?);
                 }
                 Ok(())
             });
-            restic::restore(&restic, &mirror, &wanted, replay_all).await.map(|()| MirrorResult::default())
+            restic::restore(&restic, &mirror, &wanted, replay_all).await?;
+            Ok(MirrorResult { warnings, ..MirrorResult::default() })
         }
         _ => Err(problem(AGENT_TOO_OLD)),
     }

@@ -23,14 +23,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A replay may take this long, and a second more for each MiB of the log.
 const BASE_LIMIT: Duration = Duration::from_secs(1800);
 
-/// `restored` has a directory for each volume.
+/// `restored` has a directory for each volume. Returns warnings.
 pub async fn run(
     context: &StepContext,
     storage: &Storage,
     restic: &Restic,
     restored: &Path,
     order: &WalReplay,
-) -> Result<()> {
+) -> Result<Vec<String>> {
     check_file_name(&order.directory)?;
     let until = i64::try_from(order.until_unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     let until = until.ok_or_else(|| problem("the time to restore is out of range"))?;
@@ -58,8 +58,8 @@ pub async fn run(
         let wanted =
             IsolatedContainer { image, runtime, command: replay::command(), user: prepared.user.clone(), mounts };
         let (transcript, exit_code) = run_container(context, &wanted, restored, limit).await?;
-        blocking(move || prepared.finish(&transcript, exit_code)).await?;
-        sync(restored.to_owned()).await
+        let warnings = blocking(move || prepared.finish(transcript, exit_code)).await?;
+        sync(restored.to_owned()).await.map(|()| warnings)
     };
     Box::pin(replayed).await.map_err(|error| match error {
         CopyError::Cancelled => error,

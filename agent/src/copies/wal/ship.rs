@@ -1,12 +1,14 @@
 //! Saves one piece of a running database's write-ahead log, and then lets the database delete what lies before it.
 
-use agent_postgres::wal::chain::{self, Break, Manifest, Mark, Saved};
+use agent_postgres::wal::chain::{self, Break, Manifest, Mark, Saved, Uptime};
 use agent_postgres::wal::piece::{self, LiveLog};
-use agent_postgres::wal::status::{self, END_QUERY, End, Settings};
+use agent_postgres::wal::status::{self, End, Settings};
+use proto::digest::sha256_u64;
 use proto::id::TaskId;
 use proto::v1::{WalPosition, WalShip, WalShipped};
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::copies::pass_limits::PassLimits;
 use crate::copies::restic::{Restic, forget_pieces, save_piece};
@@ -15,19 +17,23 @@ use crate::copies::storage::{Storage, check_file_name};
 use crate::postgres::Psql;
 use crate::runtime::ImageInfo;
 
+/// During a bulk load, a follower that is in sync can be minutes behind.
+const COMMIT_WITHIN: Duration = Duration::from_secs(600);
+
 /// What the database and Docker have said.
 struct Database {
     settings: Settings,
     end: End,
+    uptime: Uptime,
     image: ImageInfo,
     runtime: Option<String>,
-    node: u64,
 }
 
 /// A piece that is ready for its upload.
 struct Collected {
     log: LiveLog,
     manifest: Manifest,
+    tags: Vec<String>,
     shipped: WalShipped,
     broken: Option<Break>,
 }
@@ -47,17 +53,11 @@ pub async fn run(
         problem(format!("Docker volume `{}` does not exist on this node as a plain local volume", order.volume))
     })?;
     let database = unless_cancelled(&context.cancel, Box::pin(ask(context, &container))).await??;
-    let (scratch, mut tags, series) = (storage.temporary().await?, order.tags.clone(), order.series.clone());
+    let (scratch, given_tags, series) = (storage.temporary().await?, order.tags.clone(), order.series.clone());
     let dir = scratch.dir.clone();
-    let Collected { log, manifest, shipped, broken } =
+    let Collected { log, manifest, tags, shipped, broken } =
         blocking(move || collect(&volume, database, order, &dir)).await?;
-    tags.extend([
-        format!("wal-chain={}", shipped.chain),
-        format!("wal-from={}", manifest.from),
-        format!("wal-to={}", manifest.end),
-        format!("wal-until={}", manifest.until_unix_ms),
-    ]);
-    let snapshot = save_piece(restic, &scratch.dir, &series, &tags).await?;
+    let snapshot = save_piece(restic, &scratch.dir, &series, &[given_tags, tags].concat()).await?;
     if let Err(error) = blocking(move || log.check_kept(&manifest)).await {
         // If it stays, a replay to one of its new times notices the damage.
         let _ = forget_pieces(restic, &[snapshot]).await;
@@ -81,14 +81,18 @@ async fn ask(context: &StepContext, container: &str) -> Result<Database> {
     let runtime = context.access()?.special_runtime(container).await?;
     let mut psql = Psql::open(context.access()?, container).await.map_err(problem)?;
     let settings = Settings::parse(&psql.rows(&status::settings_query()).await.map_err(problem)?).map_err(problem)?;
-    let end = End::parse(&psql.rows(END_QUERY).await.map_err(problem)?).map_err(problem)?;
-    Ok(Database { settings, end, image, runtime, node: context.identity.node.0 })
+    let time = psql.rows(&status::time_query()).await.map_err(problem)?;
+    let boot = sha256_u64(&std::fs::read("/proc/sys/kernel/random/boot_id")?);
+    let uptime = Uptime { boot, seconds: u64::try_from(rustix::system::sysinfo().uptime).unwrap_or_default() };
+    let commit = psql.rows_within(status::COMMIT_QUERY, COMMIT_WITHIN).await.map_err(problem)?;
+    let end = End::parse(&[time, commit].concat()).map_err(problem)?;
+    Ok(Database { settings, end, uptime, image, runtime })
 }
 
 /// Writes the piece into `dir`. Blocks.
 fn collect(
     volume: &Path,
-    Database { settings, end, image, runtime, node }: Database,
+    Database { settings, end, uptime, image, runtime }: Database,
     order: WalShip,
     dir: &Path,
 ) -> io::Result<Collected> {
@@ -109,23 +113,35 @@ fn collect(
     };
     let continued = order.shipped.map(|WalPosition { system_id, timeline, lsn, digest }| {
         let preferred = settings.affordable_start(order.start_lsn, end.lsn);
-        let saved = Saved { system_id, timeline, lsn, mark: Mark::parse(&digest).ok_or(Break::Replaced)? };
-        chain::continuation(&log, &manifest, &saved, preferred, node).map(|from| (from, lsn))
+        let mark = Mark::parse(&digest).ok_or(Break::Replaced)?;
+        let saved = Saved { system_id, timeline, lsn, intact_lsn: order.recorded_lsn, mark };
+        chain::continuation(&log, &manifest, uptime, &saved, preferred)
+            .map(|from| (from, lsn, saved.mark.since_unix_ms))
     });
-    let (chain, (from, saved_lsn)) = match continued {
+    let (chain, (from, saved_lsn, since_unix_ms)) = match continued {
         Some(Ok(part)) => (order.chain, part),
-        _ => (order.next_chain, (manifest.from, 0)),
+        _ => (order.next_chain, (manifest.from, 0, end.until_unix_ms)),
     };
     let broken = continued.and_then(std::result::Result::err);
     manifest.from = from;
     log.write_piece(&manifest, saved_lsn, dir)?;
-    let digest = Mark { node, until_unix_ms: end.until_unix_ms, digest }.text();
+    let End { confirmed_lsn, until_unix_ms, timeline, lsn } = end;
+    let digest = Mark { confirmed_lsn, since_unix_ms, until_unix_ms, uptime, digest }.text();
+    let tags = vec![
+        format!("wal-chain={chain}"),
+        format!("wal-from={from}"),
+        format!("wal-to={lsn}"),
+        format!("wal-since={since_unix_ms}"),
+        format!("wal-until={until_unix_ms}"),
+        format!("wal-timeline={timeline}"),
+        format!("wal-mark={digest}"),
+    ];
     let shipped = WalShipped {
         chain,
         from_lsn: from,
-        end: Some(WalPosition { system_id: settings.system_id, timeline: end.timeline, lsn: end.lsn, digest }),
-        until_unix_ms: end.until_unix_ms,
+        end: Some(WalPosition { system_id: settings.system_id, timeline, lsn, digest }),
+        until_unix_ms,
         broken: broken.map(|why| why.to_string()).unwrap_or_default(),
     };
-    Ok(Collected { log, manifest, shipped, broken })
+    Ok(Collected { log, manifest, tags, shipped, broken })
 }

@@ -41,7 +41,7 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
         json!({
             "project": s.project, "volume": s.volume, "target": s.target, "origin": s.origin,
             "provenance": provenance(s.provenance()), "of_earlier_project": s.of_earlier_project,
-            "from": rfc3339(s.from_unix_ms), "until": rfc3339(s.until_unix_ms),
+            "from": rfc3339(s.from_unix_ms), "until": rfc3339(s.until_unix_ms), "clock_in_doubt": s.clock_in_doubt,
         })
     };
     let list = WithSpans { list, spans: listed.spans.iter().map(span).collect() };
@@ -89,7 +89,8 @@ fn span_table(spans: &[v1::RestorableSpan]) -> Table {
         };
         let gap_ms = spans[..at].iter().rfind(is_same).and_then(|s| span.from_unix_ms.checked_sub(s.until_unix_ms));
         let notes = [
-            gap_ms.map(|gap_ms| format!("after a gap of {}", age(gap_ms))),
+            gap_ms.filter(|ms| *ms > 1).map(|gap_ms| format!("after a gap of {}", age(gap_ms))),
+            span.clock_in_doubt.then(|| "the clock may have been wrong".to_owned()),
             (span.provenance() != BackupProvenance::Own).then(|| format!("cluster {}", span.origin)),
             span.of_earlier_project.then(|| "earlier project".to_owned()),
         ];

@@ -85,6 +85,7 @@ const restorableTimes = ({ value, error }) =>
             `${span.project}/${span.volume}`,
             span.provenance === "BACKUP_PROVENANCE_FOREIGN" && aside(`cluster ${span.origin}`),
             span.of_earlier_project && aside("earlier project"),
+            span.clock_in_doubt && aside("the clock may have been wrong"),
           ],
           From: (span) => dateAndTime(Number(span.from_unix_ms)),
           Until: (span) => dateAndTime(Number(span.until_unix_ms)),

@@ -9,6 +9,7 @@ mod library;
 mod overlap;
 mod own_snapshots;
 mod point_in_time;
+mod point_in_time_clocks;
 mod point_in_time_faults;
 mod postgres;
 mod rehearsals;

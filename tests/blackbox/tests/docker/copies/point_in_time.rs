@@ -11,6 +11,7 @@ use tests_blackbox::docker::engine_kind::Engines;
 use tests_blackbox::docker::host::Host;
 use tests_blackbox::docker::netns::Netns;
 use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::docker::snapshot::Scope;
 use tests_blackbox::docker::{amount, postgres};
 
 use super::setup::{NEVER, number, status, with_local_target};
@@ -21,10 +22,10 @@ const START: &str = "pg_ctl start -w -o '-k /tmp' >&2 && psql -h /tmp -U postgre
 /// Every Docker has this second name for runc.
 const RUNTIME: &str = "io.containerd.runc.v2";
 
-struct Database {
-    host: Host,
+pub(super) struct Database {
+    pub(super) host: Host,
     major: u64,
-    commits: Commits,
+    pub(super) commits: Commits,
 }
 
 fn prepare(host: &mut Host, major: u64) {
@@ -33,11 +34,11 @@ fn prepare(host: &mut Host, major: u64) {
 }
 
 fn apply(host: &Host, major: u64, schedule: &str, more: &str) {
-    apply_with(host, major, "", schedule, more);
+    apply_with(host, major, &[], schedule, more);
 }
 
-/// `key` is a further line of the service.
-fn apply_with(host: &Host, major: u64, key: &str, schedule: &str, more: &str) {
+/// `edits` replace parts of the Compose file.
+fn apply_with(host: &Host, major: u64, edits: &[(&str, &str)], schedule: &str, more: &str) {
     let (image, mount, environment) = (postgres::image(major), postgres::mount(major), postgres::ENVIRONMENT);
     let manifest = format!(
         "name: p
@@ -47,12 +48,11 @@ services:
     environment: {environment}
     volumes: ['data:{mount}']
     healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 2s, start_period: 2m}}
-    {key}
 volumes:
   data: {{x-wherry: {{max_pause: 10s, backup: {{schedule: '{schedule}', to: far, wal: 1h, {more}}}}}}}
 "
     );
-    host.write("compose.yaml", &manifest);
+    host.write("compose.yaml", &edits.iter().fold(manifest, |text, (old, new)| text.replace(old, new)));
     host.ok("DOCKER_HOST=unix://$PWD/none ctl apply");
 }
 
@@ -77,9 +77,9 @@ fn now() -> Timestamp {
 
 impl Database {
     /// Returns once the first backup, which nobody has asked for, can be restored to a time.
-    fn start(major: u64, key: &str) -> Database {
+    pub(super) fn start(major: u64, edits: &[(&str, &str)]) -> Database {
         let host = with_local_target(Engines::Mixed.kind(major as usize % 3), |host| prepare(host, major));
-        apply_with(&host, major, key, NEVER, "");
+        apply_with(&host, major, edits, NEVER, "");
         let (net, to) = client(&host);
         let database = Database { commits: Commits::create(&net, to), host, major };
         database.until_shipped(now());
@@ -100,7 +100,7 @@ impl Database {
     }
 
     /// Commits some rows, with a change of segment among them, and returns a moment in their midst.
-    fn write(&self) -> Timestamp {
+    pub(super) fn write(&self) -> Timestamp {
         let (net, to) = client(&self.host);
         let _writer = self.commits.writer(&net, to, Duration::from_secs(30));
         let some = || (0..10).for_each(|_| _ = self.commits.until_next());
@@ -113,13 +113,13 @@ impl Database {
     }
 
     /// `source` is a volume or a directory.
-    fn rows_in(&self, source: &str) -> String {
+    pub(super) fn rows_in(&self, source: &str) -> String {
         let (image, mount) = (postgres::image(self.major), postgres::mount(self.major));
         let run = format!("docker run --rm --network none -u postgres -v {source}:{mount} --entrypoint sh {image}");
         self.host.ok(&format!("{run} -c \"{START} '{READ_ALL}'\""))
     }
 
-    fn assert_restores(&self, moment: Timestamp) {
+    pub(super) fn assert_restores(&self, moment: Timestamp) {
         self.host.ok(&format!("ctl backup restore p/data --at {moment} --as copy"));
         self.commits.assert_as_of(moment.into(), &self.rows_in("p_copy"));
         self.host.ok("docker volume rm p_copy");
@@ -128,7 +128,7 @@ impl Database {
 
 #[test]
 fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
-    let database = Database::start(18, "");
+    let database = Database::start(18, &[]);
     let host = &database.host;
     let (from, (net, to)) = (now().as_millisecond(), client(host));
     let writer = database.commits.writer(&net, to, Duration::from_secs(30));
@@ -159,23 +159,47 @@ fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
     }
     assert_eq!(host.running_containers(), running);
 
+    let replaced_at = now();
     println!("{}", host.ok(&format!("ctl backup restore p/data --at {before_mistake} 2>&1")));
     database.commits.assert_as_of(before_mistake.into(), &database.sql(READ_ALL).join("\n"));
     // The restored data begins a history of its own, and the earlier one stays.
     database.sql("truncate commits");
     let emptied = now();
     database.until_shipped(emptied);
-    let [_, [_, newest]] = spans(host)[..] else { panic!("{}", list(host)) };
+    let [[_, ended], [_, newest]] = spans(host)[..] else { panic!("{}", list(host)) };
+    assert!(ended > replaced_at, "the log was not shipped before the restore");
     println!("{}", host.ok("ctl backup list p | tee /dev/stderr | grep 'after a gap of'"));
     host.ok(&format!("ctl backup restore p/data --at {newest} --as empty"));
     assert_eq!(database.rows_in("p_empty"), "");
     database.assert_restores(before_mistake);
     assert!(!host.ok("ctl get alerts -o json").contains("wal-"));
+
+    // This is how `DROP DATABASE` begins.
+    database.sql("create database shop");
+    database.sql("update pg_database set datconnlimit = -2 where datname = 'shop'");
+    database.sql("select pg_sleep(0.01)");
+    let dropping = now();
+    let said = host.ok(&format!("ctl backup run p; ctl backup restore p/data --at {dropping} --as half 2>&1"));
+    assert!(said.contains("`shop` is unusable"), "{said}");
+    host.ok("docker volume rm p_half p_empty");
+
+    host.ok("ctl stop p");
+    let stopped_at = now();
+    assert!(host.ok("ctl backup run p 2>&1 | tr -s '\\n ' ' '").contains("because the database is not running"));
+    host.refuses(&format!("ctl backup restore p/data --at {stopped_at} --as late"), "the newest log may still be");
+    host.ok("ctl start p");
+    eventually("the hint works", || {
+        host.sh(&format!("ctl backup run p && ctl backup restore p/data --at {stopped_at} --as late")).exit == 0
+    });
 }
 
 #[test]
 fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
-    let database = Database::start(15, &format!("runtime: {RUNTIME}"));
+    let database = Database::start(15, &[("image:", &format!("runtime: {RUNTIME}\n    image:"))]);
+    database.sql("create database shop");
+    database.sql("select pg_sleep(0.2)");
+    let before_drop = now();
+    database.sql("drop database shop");
     let (old, (net, to)) = (&database.host, client(&database.host));
     let (writer, began) = (database.commits.writer(&net, to, Duration::from_secs(30)), now());
     database.until_shipped(began);
@@ -190,17 +214,23 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
     drop(writer);
 
     let guide = std::fs::read_to_string(format!("{}/../docs/guides/point-in-time.md", tests_blackbox::TESTS_DIR));
-    let by_hand =
+    let script =
         guide.expect("the guide").split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).map(String::from);
-    old.ok(&format!(
-        "{RESTIC} base=$(restic snapshots --json --tag wherry | jq '.[0]'); snapshot=$(jq -r .id <<<$base)
-        chain=$(grep -oP 'wal-base=p_data=\\K\\w+' <<<$base) time='{}' volume=p_data image={} mount={}
-        mkdir data/by-hand; cd data/by-hand\n{}",
-        moment.strftime("%F %T%.3f+00"),
-        postgres::image(15),
-        postgres::mount(15),
-        by_hand.expect("its script"),
-    ));
+    let by_hand = |dir: &str, moment: Timestamp| {
+        format!(
+            "{RESTIC} base=$(restic snapshots --json --tag wherry | jq '.[0]'); snapshot=$(jq -r .id <<<$base)
+            chain=$(grep -oP 'wal-base=p_data=\\K\\w+' <<<$base) time='{}' volume=p_data image={} mount={}
+            mkdir data/{dir}; cd data/{dir}\n{}",
+            moment.strftime("%F %T%.3f+00"),
+            postgres::image(15),
+            postgres::mount(15),
+            script.as_ref().expect("its script"),
+        )
+    };
+    let dropped = old.sh(&by_hand("dropped", before_drop));
+    assert!(dropped.exit != 0 && dropped.out.contains("half_dropped = \"shop\""), "{dropped:?}");
+    old.ok("rm -r data/dropped");
+    old.ok(&by_hand("by-hand", moment));
     database.commits.assert_as_of(moment.into(), &database.rows_in("$PWD/data/by-hand/p_data"));
 
     let mut new = Host::bare(Engines::Mixed.kind(1));
@@ -227,9 +257,13 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
 
 #[test]
 fn a_test_replays_the_log_and_a_missing_part_is_refused() {
-    let database = Database::start(15, "");
+    let database = Database::start(15, &[]);
     let host = &database.host;
     let early = database.write();
+    // A pass does not wait for a standby that is not Wherry's.
+    database.sql("alter system set synchronous_commit = local");
+    database.sql("alter system set synchronous_standby_names = away");
+    database.sql("select pg_reload_conf()");
     // Only the log has this table.
     database.sql("create table late ()");
     let check = format!("test: {{schedule: '{NEVER}', check: {{user: postgres, command: \"{START} 'table late'\"}}}}");
@@ -278,22 +312,29 @@ fn a_test_replays_the_log_and_a_missing_part_is_refused() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_ends_the_chain_and_costs_no_earlier_time() {
-    let database = Database::start(15, "");
-    let host = &database.host;
-    let early = database.write();
-    database.until_shipped(early);
-    // A pass reads the time from this function.
+fn a_server_that_goes_back_to_a_snapshot_keeps_the_times_in_between() {
+    let mut database = Database::start(15, &[]);
+    let snapshot = database.host.snapshot(Scope::Volumes);
+    let between = database.write();
+    // A pass waits this long for a follower that lags.
     database.sql(
-        "alter function clock_timestamp rename to right_time; create function pg_catalog.clock_timestamp()
-        returns timestamptz language sql as $$ select right_time() - interval '1 year' $$",
+        "alter function txid_current rename to at_once; create function pg_catalog.txid_current() returns bigint
+        language sql as $$ select at_once() from pg_sleep(11) $$",
     );
-    until_says(host, "ctl get alerts -o json", "was set back");
-    database.sql("drop function clock_timestamp; alter function right_time rename to clock_timestamp");
-    host.ok("ctl backup run p");
-    let late = database.write();
-    host.ok("ctl backup run p");
-    assert_eq!(spans(host).len(), 2, "{}", list(host));
-    database.assert_restores(early);
-    database.assert_restores(late);
+    let said = database.host.ok("ctl backup run p 2>&1");
+    assert!(!said.contains("not shipped"), "{said}");
+    database.host.put_back(&snapshot);
+    // A server that resumes with its memory is behind the numbers of the passes that it has lost.
+    database.host.ok(&format!(
+        "{RESTIC} restic unlock --remove-all
+        last=$(restic snapshots --json --tag wherry-wal | jq -r 'max_by(.time) | [.id] + .tags | join(\" \")')
+        restic tag --remove $(grep -oP 'wal-pass=\\d+' <<<$last) --add wal-pass={} ${{last:0:64}}",
+        1_u64 << 51
+    ));
+    database.host.power_on(&["init"]).expect(0);
+    until_says(&database.host, "ctl get alerts -o json", "replaced or reverted");
+    database.assert_restores(between);
+    database.host.ok("ctl backup run p");
+    assert_eq!(spans(&database.host).len(), 2, "{}", list(&database.host));
+    assert!(!database.host.ok("ctl backup list p").contains("the clock may have been wrong"));
 }
