@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use proto::id::NodeId;
 use rustix::process::Signal;
-use tests_blackbox::docker::IMAGE;
 use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::engine_kind::Engines;
 use tests_blackbox::docker::host::Host;
+use tests_blackbox::docker::{IMAGE, postgres};
 
 /// They have addresses for 5 000 tasks, and may all join from one address at once.
 const SIMULATED_NODES: u64 = 24;
@@ -19,7 +19,7 @@ const SIMULATED_NODES: u64 = 24;
 #[test]
 fn a_browser_shows_and_steers_three_hosts() {
     if std::env::var_os("WHERRY_CONSOLE_FIGURES").is_none() {
-        return on_three_hosts("--ignore=figures --ignore=sources --ignore=verdicts");
+        return on_three_hosts("--ignore=figures --ignore=sources --ignore=verdicts --ignore=databases");
     }
     on_three_hosts("figures/test_real_hosts.py");
     on_simulated_hosts("figures/test_many_tasks.py");
@@ -30,9 +30,22 @@ fn ctl_and_the_overview_name_real_problems_and_no_others() {
     on_three_hosts("verdicts");
 }
 
-/// The browser runs on the hosts' switch, and so reaches nothing else.
+#[test]
+fn a_browser_shows_a_follower_and_the_times_that_can_be_restored() {
+    let (mut cluster, image) = (Cluster::wired(3, Engines::Mixed), postgres::image(15));
+    for host in &mut cluster.hosts[..2] {
+        host.engine.resize(2048);
+        host.engine.load_image(&image);
+    }
+    on_these_hosts(cluster, "databases", &[("POSTGRES_IMAGE", image)]);
+}
+
 fn on_three_hosts(selection: &str) {
-    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    on_these_hosts(Cluster::wired(3, Engines::Mixed), selection, &[]);
+}
+
+/// The browser runs on the hosts' switch, and so reaches nothing else.
+fn on_these_hosts(mut cluster: Cluster, selection: &str, more: &[(&str, String)]) {
     // The backup target is a directory on this host.
     cluster.hosts[0].allow = "host-paths";
     let cluster = cluster.started();
@@ -44,7 +57,7 @@ fn on_three_hosts(selection: &str) {
         ("SERVER_PID", server.process("orchestrator").as_raw_nonzero().to_string()),
         ("IMAGE", IMAGE.to_owned()),
     ];
-    cluster.switch.enter(|| pytest(selection, &variables));
+    cluster.switch.enter(|| pytest(selection, &[&variables, more].concat()));
 }
 
 /// A real server, and the benchmarks' agents, which only say that they run their tasks.
