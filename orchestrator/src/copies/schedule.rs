@@ -53,7 +53,6 @@ impl Copier {
             running.extend(
                 copies::due(&state, self.now(), self.clock.wall()).into_iter().filter_map(|work| self.begin(work)),
             );
-            running.extend(super::wal::bases_after_outages(&state).into_iter().filter_map(|work| self.begin(work)));
             running.extend(self.sweeps(&state));
             if began >= next_look_up && !state.is_on_hold() {
                 running.extend(self.look_ups(&state));

@@ -5,7 +5,6 @@ use proto::copies::wal::{self as archive, BASE_MARGIN_MS, Piece};
 use proto::digest::sha256_hex;
 use proto::id::NodeId;
 use proto::revision::Wall;
-use proto::spec::BackupPolicy;
 use proto::v1::restic_step::Command as Restic;
 use proto::v1::{self, BackupProvenance, BackupSnapshot};
 use std::collections::BTreeMap;
@@ -18,7 +17,7 @@ use super::progress::Progress;
 use super::{CAUSE_MAX_BYTES, Clusters, Copier, NO_MIRROR, snapshot_tags};
 use crate::engine::State;
 use crate::engine::copies::wal::{self, WalWork};
-use crate::engine::copies::{Group, Work, backup, origin};
+use crate::engine::copies::{Group, origin};
 use crate::engine::lineage::COUNTER_MAX;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyPlace};
@@ -52,24 +51,6 @@ pub(super) fn bases(state: &State, group: &Group) -> BTreeMap<String, v1::WalBas
         Some((volume.docker_name.clone(), v1::WalBase { chain: last.chain.clone(), lsn: last.end.lsn }))
     };
     group.in_state(state).iter().flat_map(|now| now.volumes()).filter_map(base).collect()
-}
-
-/// A backup that failed while the target was away would be tried again only up to an hour later. The pass that has
-/// found a gap proves that the target is back, so the backup that closes the gap gets one attempt at once.
-pub(super) fn bases_after_outages(state: &State) -> Vec<Work> {
-    let is_held_up = |volume: &Volume| {
-        let (gap, failure) = (volume.wal.gap.as_ref(), volume.backups.failure.as_ref());
-        gap.zip(failure).is_some_and(|(gap, failure)| gap.in_a_row == 1 && failure.at < gap.at)
-            && wal::chain(state, volume).is_some_and(|chain| !chain.has_base)
-    };
-    if state.is_on_hold() || state.is_rehearsal() || !state.volumes().any(|volume| is_held_up(volume)) {
-        return Vec::new();
-    }
-    let due = backup::all(state).into_iter().filter(|(group, policy)| {
-        group.volumes().iter().any(is_held_up) && backup::check_group(state, group, &policy.target).is_ok()
-    });
-    due.map(|(group, policy)| Work::Backup(group, Box::new(BackupPolicy { keep: Default::default(), ..policy })))
-        .collect()
 }
 
 fn short(text: &str) -> String {

@@ -70,11 +70,19 @@ pub(super) fn due_policy(
     let is_scheduled = volumes.any(|v| is_due(&v.backups, &policy.schedule, due(state, v, &policy, wall), now, wall));
     let is_early = !is_scheduled
         && (group.is_outdated(CopyKind::Backup) || needs_base)
-        && group.volumes().iter().all(|volume| volume.backups.failure.is_none())
+        && (group.volumes().iter().all(|volume| volume.backups.failure.is_none())
+            || needs_base && group.volumes().iter().any(has_outlived_failure))
         && policy.before.iter().chain(&policy.after).all(|hook| is_ready_for(state, group, hook, now));
     let keep = if group.is_outdated(CopyKind::Backup) || is_early { Retention::default() } else { policy.keep };
     let is_possible = || check_group(state, group, &policy.target).is_ok();
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
+}
+
+/// A backup that failed while the target was away would be tried again only up to an hour later. The pass that has
+/// found a gap in the write-ahead log proves that the target is back, so the backup that closes it is tried at once.
+fn has_outlived_failure(volume: &Volume) -> bool {
+    let (gap, failure) = (volume.wal.gap.as_ref(), volume.backups.failure.as_ref());
+    gap.zip(failure).is_some_and(|(gap, failure)| gap.in_a_row == 1 && failure.at < gap.at)
 }
 
 /// What a backup that a node makes now keeps. With a wrong date, it would count as a day, a week and a year of its own,
