@@ -45,9 +45,10 @@ impl Clones {
     pub(super) fn note(&mut self, id: ServerId, address: &str, how: Sighting) {
         self.0.retain(|seen| seen.at.elapsed() < SHOWN_FOR);
         match self.0.iter_mut().find(|seen| seen.id == id && seen.address == address) {
-            Some(_) if how == Sighting::Reported => {}
+            // A later report cannot be of the same start.
+            Some(seen) if how == Sighting::Reported && seen.at.elapsed() < PASSED_ON_FOR + SAME_START_WITHIN => {}
             Some(seen) => {
-                seen.is_recorded &= how != Sighting::Refused || seen.at.elapsed() < SAME_START_WITHIN;
+                seen.is_recorded &= how == Sighting::Running || seen.at.elapsed() < SAME_START_WITHIN;
                 (seen.how, seen.at) = (how, Instant::now());
             }
             None => {
@@ -139,5 +140,8 @@ mod tests {
         assert!(clones.to_pass_on().is_empty(), "reports would circle for ever");
         clones.note(ServerId(1), "2", Sighting::Refused);
         assert_eq!(clones.unrecorded(), Some((ServerId(1), "2".to_owned())), "another copy was started there");
+        tokio::time::advance(PASSED_ON_FOR).await;
+        clones.note(ServerId(1), "3", Sighting::Reported);
+        assert_eq!(clones.unrecorded(), Some((ServerId(1), "3".to_owned())), "only another server has met this copy");
     }
 }
