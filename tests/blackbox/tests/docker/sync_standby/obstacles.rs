@@ -8,7 +8,7 @@ use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::postgres::{Session, query};
 use tests_blackbox::docker::quorum::{eventually, start_again};
 
-use super::setup::{Evidence, port_of, start_on_first, two_hosts, until_in_sync, until_volume};
+use super::setup::{Evidence, follower_on, port_of, start_on_first, two_hosts, until_in_sync, until_volume};
 
 fn a_setting_that_overrides_the_followers_is_reported(cluster: &Cluster) {
     let change = |how: &str| {
@@ -56,6 +56,18 @@ fn commits_are_released_while_no_connection_is_left(cluster: &Cluster) {
     until_in_sync(cluster);
 }
 
+fn a_follower_whose_settings_were_restored_from_a_copy_is_replaced(cluster: &Cluster) {
+    let second = &cluster.hosts[1];
+    let mounts = "{{range .Mounts}}{{if eq .Destination \"/run/wherry-postgres\"}}{{.Source}}{{end}}{{end}}";
+    let dir = second.ok(&format!("docker inspect -f '{mounts}' {}", follower_on(second)));
+    second.end("agent", Signal::KILL);
+    second.ok(&format!("cp -a {dir} {dir}.copy && rm -r {dir} && mv {dir}.copy {dir}"));
+    start_again(cluster, 1);
+    query(&cluster.switch, port_of(0), "select pg_terminate_backend(pid) from pg_stat_replication").expect("it ends");
+    eventually("the cause is named", || cluster.hosts[0].ok("ctl events").contains("has lost its password"));
+    until_in_sync(cluster);
+}
+
 #[test]
 fn obstacles_are_reported_and_leave_no_commit_waiting() {
     let cluster = two_hosts(15);
@@ -65,4 +77,5 @@ fn obstacles_are_reported_and_leave_no_commit_waiting() {
     an_upgrade_is_not_undone(&cluster);
     commits_are_released_while_no_connection_is_left(&cluster);
     a_setting_that_overrides_the_followers_is_reported(&cluster);
+    a_follower_whose_settings_were_restored_from_a_copy_is_replaced(&cluster);
 }
