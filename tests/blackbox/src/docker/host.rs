@@ -171,9 +171,12 @@ impl Host {
     /// Name, id and start time of each container that runs; there must be one.
     #[track_caller]
     pub fn running_containers(&self) -> String {
-        let ids = self.engine.docker(&["ps", "-q"]);
         let inspect = ["inspect", "-f", "{{.Name}} {{.Id}} {{.State.StartedAt}}"];
-        self.engine.docker(&inspect.into_iter().chain(ids.lines()).collect::<Vec<_>>())
+        // One may be removed between the two commands.
+        until("a running container", || {
+            let ids = self.engine.docker(&["ps", "-q"]);
+            self.engine.attempt(&inspect.into_iter().chain(ids.lines()).collect::<Vec<_>>()).ok()
+        })
     }
 
     /// The process of `agent`, `orchestrator` or `dataplane`.
