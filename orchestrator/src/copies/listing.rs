@@ -58,7 +58,7 @@ impl Copier {
     pub(super) async fn pieces(&self, name: &str, project: &str, clusters: Clusters) -> Result<Vec<Piece>, Status> {
         let node = wal::any_node(&self.state(), &self.target(name)?.location).map_err(Status::failed_precondition)?;
         let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
-        self.pieces_through(node, name, project, clusters).await
+        self.pieces_through(node, name, project, clusters, 0).await
     }
 
     pub(super) async fn pieces_through(
@@ -67,10 +67,11 @@ impl Copier {
         name: &str,
         project: &str,
         clusters: Clusters,
+        mut since_unix_ms: u64,
     ) -> Result<Vec<Piece>, Status> {
         let (target, state) = (self.target(name)?, self.state());
         let tag = snapshot_tags::filter(state.cluster().filter(|_| clusters == Clusters::Own), project, "", "").tag;
-        let (mut pieces, mut since_unix_ms) = (BTreeMap::new(), 0);
+        let mut pieces = BTreeMap::new();
         loop {
             let step = self.restic(&target, Restic::WalList(v1::WalList { tag: tag.clone(), since_unix_ms }))?;
             let page = self.ask(node, NO_MIRROR, step).await?;

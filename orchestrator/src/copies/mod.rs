@@ -10,6 +10,7 @@
 //! data, and locks expire. Services are stopped only after the bulk of the data has arrived.
 
 mod backups;
+mod chain_end;
 mod claims;
 mod forgotten;
 mod listing;
@@ -32,7 +33,6 @@ use proto::v1::mirror_action::Step;
 use proto::{label, v1};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use tonic::Status;
 
 use crate::engine::copies::Group;
@@ -60,8 +60,7 @@ pub struct Copier {
     sealer: Arc<Sealer>,
     clock: Arc<dyn Clock>,
     claims: Claims,
-    /// The highest number that a pass of a write-ahead log is known to have had.
-    last_pass: Arc<AtomicU64>,
+    passes: Arc<chain_end::Passes>,
 }
 
 /// A good copy, and what has gone wrong around it.
@@ -69,7 +68,7 @@ pub(crate) type Copied = Result<(GoodCopy, Vec<String>), Status>;
 
 impl Copier {
     pub fn new(raft: RaftHandle, switchboard: Switchboard, sealer: Arc<Sealer>, clock: Arc<dyn Clock>) -> Copier {
-        Copier { raft, switchboard, sealer, clock, claims: Claims::default(), last_pass: Arc::default() }
+        Copier { raft, switchboard, sealer, clock, claims: Claims::default(), passes: Arc::default() }
     }
 
     fn state(&self) -> Arc<State> {

@@ -8,7 +8,6 @@ use proto::revision::Wall;
 use proto::v1::restic_step::Command as Restic;
 use proto::v1::{self, BackupProvenance, BackupSnapshot};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -18,7 +17,6 @@ use super::{CAUSE_MAX_BYTES, Clusters, Copier, NO_MIRROR, snapshot_tags};
 use crate::engine::State;
 use crate::engine::copies::wal::{self, WalWork};
 use crate::engine::copies::{Group, origin};
-use crate::engine::lineage::COUNTER_MAX;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyPlace};
 use crate::engine::model::wal::{Position, Shipment, WalChange};
@@ -27,10 +25,6 @@ use crate::engine::model::wal::{Position, Shipment, WalChange};
 const FORGOTTEN_AT_ONCE: usize = 1_000;
 /// A node's words go into State.
 const DIGEST_MAX_BYTES: usize = 128;
-/// If the last pass is older, another one may have followed that State does not know of.
-const RECENT_MS: u64 = 45_000;
-/// A host that resumes from a snapshot of its memory notices nothing until its clock is corrected.
-const PASSES_PER_LISTING: u32 = 20;
 /// How long an operator's command waits for a pass that it can do without.
 const PASS_AWAITED: Duration = Duration::from_secs(60);
 
@@ -75,6 +69,8 @@ impl Copier {
 
     /// For an operator, who should not have to wait for the next pass. A failure is only a warning.
     pub(super) async fn ship_now(&self, group: &Group, progress: &Progress) {
+        // A backup that follows must not be placed in a chain that has forked.
+        self.passes.forget_listings(group.node());
         for one in group.volumes().iter().map(Group::of_one) {
             let shipped = async {
                 let _turn = self.claims.claim(&turn_of(&one, WalWork::Ship)).await;
@@ -127,9 +123,7 @@ impl Copier {
             Some(chain) => Some(Box::pin(self.end_of(&chain.last, volume)).await?),
             None => None,
         };
-        // Passes are ordered by revisions, unless the servers have gone back and use those a second time.
-        self.last_pass.fetch_max(state.revision().0, Relaxed);
-        let pass = self.last_pass.fetch_add(1, Relaxed) + 1;
+        let pass = self.passes.next_number(&volume.key.project, state.revision().0);
         let ship = v1::WalShip {
             task: task.id.0,
             volume: volume.docker_name.clone(),
@@ -152,25 +146,6 @@ impl Copier {
         let (end, until) = (Position { system_id, timeline, lsn, digest }, Wall(shipped.until_unix_ms));
         let shipment = Shipment { chain: shipped.chain, destination, began, from_lsn: shipped.from_lsn, end, until };
         Ok(WalChange::Shipped { shipment, broken })
-    }
-
-    /// Where the chain ends. If State and the volume have gone back to a snapshot together, only the repository knows.
-    async fn end_of(&self, last: &Shipment, volume: &Volume) -> Result<v1::WalPosition, Status> {
-        let Position { system_id, timeline, lsn, digest } = last.end.clone();
-        let recorded = v1::WalPosition { system_id, timeline, lsn, digest };
-        let is_of_this_term = self.raft.leadership().borrow().leading().is_some_and(|term| term.since < last.began);
-        let is_recent = self.clock.wall().0.abs_diff(last.until.0) <= RECENT_MS;
-        if is_of_this_term && is_recent && !(volume.wal.untrimmed + 1).is_multiple_of(PASSES_PER_LISTING) {
-            return Ok(recorded);
-        }
-        let (target, project) = (&last.destination.target, volume.key.project.as_str());
-        let pieces = self.pieces_through(volume.key.node, target, project, Clusters::Own).await?;
-        let highest = pieces.iter().map(|piece| piece.pass).filter(|pass| *pass <= COUNTER_MAX).max();
-        self.last_pass.fetch_max(highest.unwrap_or(0), Relaxed);
-        let later = pieces.into_iter().filter(|piece| piece.chain == last.chain && piece.until_unix_ms > last.until.0);
-        Ok(later.max_by_key(|piece| piece.pass).map_or(recorded, |Piece { timeline, to_lsn, mark, .. }| {
-            v1::WalPosition { system_id, timeline, lsn: to_lsn, digest: mark }
-        }))
     }
 
     async fn trim(&self, volume: &Volume) -> Result<WalChange, Status> {

@@ -55,6 +55,16 @@ pub fn runs<'a>(pieces: &'a [Piece], backups: &'a [BackupSnapshot]) -> Vec<Run<'
     unbroken.map(|pieces| Run::new(pieces, backups)).collect()
 }
 
+/// The last piece of a chain, if that is not the one with this mark and end. A server that has gone back in time uses
+/// times and numbers again, so either can show that a piece is later.
+pub fn successor<'a>(pieces: &[&'a Piece], chain: &str, mark: &str, until_unix_ms: u64) -> Option<&'a Piece> {
+    let (recorded, others): (Vec<&Piece>, Vec<&Piece>) =
+        pieces.iter().filter(|piece| piece.chain == chain).partition(|piece| piece.mark == mark);
+    let is_later =
+        |piece: &&Piece| piece.until_unix_ms > until_unix_ms || recorded.iter().any(|own| own.pass <= piece.pass);
+    others.into_iter().filter(is_later).max_by_key(|piece| piece.pass)
+}
+
 /// A run is split where the doubt about its clock begins.
 pub fn spans(runs: &[Run]) -> Vec<RestorableSpan> {
     let mut newest_first = Vec::from_iter(runs);
@@ -236,6 +246,17 @@ mod tests {
     fn the_pass_after_a_failover_replaces_what_only_the_old_primary_had() {
         let pieces = pieces(&[("a", 0, 20, 20), ("a", 16, 33, 30), ("a", 32, 34, 40), ("a", 16, 31, 50)]);
         assert_eq!(replayed(&pieces, &bases(&[("a", 5, 12)]), "b0", 35).as_deref(), Some("p0 p3"));
+    }
+
+    #[test]
+    fn a_piece_that_the_servers_have_forgotten_is_later_by_its_time_or_by_its_number() {
+        let found = |chain: &str, pass, until_unix_ms| {
+            let own = Piece { chain: "a".into(), pass: 5, until_unix_ms: 50, mark: "own".into(), ..Piece::default() };
+            let other = Piece { chain: chain.into(), pass, until_unix_ms, ..Piece::default() };
+            successor(&[&own, &other], "a", "own", 50).is_some_and(|piece| *piece == other)
+        };
+        assert!(found("a", 4, 51) && found("a", 5, 49) && found("a", 6, 50));
+        assert!(!found("a", 4, 50) && !found("b", 6, 51));
     }
 
     #[test]

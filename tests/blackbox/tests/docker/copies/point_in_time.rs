@@ -338,3 +338,24 @@ fn a_server_that_goes_back_to_a_snapshot_keeps_the_times_in_between() {
     assert_eq!(spans(&database.host).len(), 2, "{}", list(&database.host));
     assert!(!database.host.ok("ctl backup list p").contains("the clock may have been wrong"));
 }
+
+#[test]
+fn a_server_that_resumes_with_its_old_time_ends_the_chain_within_a_minute() {
+    let database = Database::start(15, &[]);
+    let (host, repeated) = (&database.host, database.write());
+    // Such a server has not restarted. It only finds a piece from its future, with a log that it never wrote.
+    host.ok(&format!(
+        "{RESTIC} last=$(restic snapshots --no-lock --json --tag wherry-wal | jq -r 'max_by(.time) | [.id] + .tags | .[]')
+        old=$(grep -P '^wal-(pass|until|mark)=' <<<$last | paste -sd ,)
+        new=wal-pass={},wal-until={},$(grep -oP '^wal-mark=.*\\.' <<<$last)0
+        timeout 60 sh -c \"until restic tag --remove $old --add $new ${{last:0:64}}; do sleep 1; done\"",
+        1_u64 << 51,
+        repeated.as_millisecond() + 3_600_000
+    ));
+    until_says(host, "ctl get alerts -o json", "replaced or reverted");
+    host.refuses(&format!("ctl backup restore p/data --at {repeated} --as copy"), "may have been wrong");
+    host.ok("ctl backup run p");
+    let later = database.write();
+    host.ok("ctl backup run p");
+    database.assert_restores(later);
+}
