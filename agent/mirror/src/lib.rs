@@ -66,6 +66,6 @@ mod walk;
 pub use pass::{Mode, Report, Source, Stamp, Writers};
 pub use receiver::{data_dir, generation, is_complete, receive, settle};
 pub use removal::remove_tree;
-pub use sender::send;
+pub use sender::{boot_id, send};
 pub use size::Size;
 pub use space::spare_bytes;

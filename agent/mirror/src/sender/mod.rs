@@ -16,6 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+pub use self::trust::boot_id;
+
 use self::activity::Activity;
 use self::pause::{Outcome, paused};
 use self::round::Round;

@@ -82,7 +82,7 @@ async fn ask(context: &StepContext, container: &str) -> Result<Database> {
     let mut psql = Psql::open(context.access()?, container).await.map_err(problem)?;
     let settings = Settings::parse(&psql.rows(&status::settings_query()).await.map_err(problem)?).map_err(problem)?;
     let time = psql.rows(&status::time_query()).await.map_err(problem)?;
-    let boot = sha256_u64(&std::fs::read("/proc/sys/kernel/random/boot_id")?);
+    let boot = sha256_u64(&agent_mirror::boot_id()?);
     let uptime = Uptime { boot, seconds: u64::try_from(rustix::system::sysinfo().uptime).unwrap_or_default() };
     let commit = psql.rows_within(status::COMMIT_QUERY, COMMIT_WITHIN).await.map_err(problem)?;
     let end = End::parse(&[time, commit].concat()).map_err(problem)?;
