@@ -16,6 +16,8 @@ pub const DATA_MOUNT: &str = "/wherry/data";
 pub const LOG_MOUNT: &str = "/wherry/log";
 /// In the log's directory. Single-user mode needs an entry for its user in `/etc/passwd`.
 pub const PASSWD: &str = "passwd";
+pub const TOO_LATE: &str = "the snapshot already has later commits; name an earlier one with --snapshot, or choose a \
+                            later time";
 const AUTO_SETTINGS: &str = "postgresql.auto.conf";
 const RECOVERY_SIGNAL: &str = "recovery.signal";
 /// The setting may have been higher earlier in the log.
@@ -193,9 +195,7 @@ impl Transcript {
                      time, or one after the next backup"
                     .to_owned())
             }
-            Some("requested recovery stop point is before consistent recovery point") => {
-                Err("the snapshot already has later commits; choose a time that is a few seconds later".to_owned())
-            }
+            Some("requested recovery stop point is before consistent recovery point") => Err(TOO_LATE.to_owned()),
             Some(failure) => Err(format!("PostgreSQL failed: {failure}")),
         }
     }

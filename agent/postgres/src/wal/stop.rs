@@ -30,6 +30,22 @@ pub fn early_stop(log: &Path, from: u64, last: &Manifest, until_unix_ms: u64) ->
     Err(io::Error::other("the log has no commit after that time, so a part of it is damaged; choose an earlier time"))
 }
 
+/// Whether the last commit between two positions is after the time. PostgreSQL does not look before a backup's
+/// checkpoint. Earlier commits do not count, because they may be from before the clock was set back.
+pub fn ends_later(log: &Path, (from, end): (u64, u64), last: &Manifest, until_unix_ms: u64) -> io::Result<bool> {
+    let (mut is_later, end) = (false, end.min(last.end));
+    let note = |Record { kind, .. }| {
+        if let Kind::End(at) = kind {
+            is_later = at > microseconds(until_unix_ms);
+        }
+        ControlFlow::Continue(())
+    };
+    if from < end {
+        let _ = records::read(&last.layout, (from, end), |name| File::open(log.join(name)), note)?;
+    }
+    Ok(is_later)
+}
+
 impl Search {
     pub(super) fn new(until_unix_ms: u64) -> Search {
         Search { until_us: microseconds(until_unix_ms), previous: 0, found: None }

@@ -3,7 +3,7 @@
 use agent_postgres::wal::chain::{ImageSource, Manifest, check_link};
 use agent_postgres::wal::piece;
 use agent_postgres::wal::replay::{self, DATA_MOUNT, LOG_MOUNT, PASSWD, Replay, Target, Transcript};
-use agent_postgres::wal::stop::early_stop;
+use agent_postgres::wal::stop::{early_stop, ends_later};
 use futures_util::StreamExt;
 use proto::id::TaskId;
 use proto::login::RegistryAccess;
@@ -50,8 +50,12 @@ pub async fn run(
         let (time, until_ms) =
             (Target::Time(until.strftime("%Y-%m-%d %H:%M:%S%.3f+00").to_string()), order.until_unix_ms);
         let prepared = blocking(move || {
-            let from = from.max(replay::start_of(&volume, &last)?);
-            let target = early_stop(&log, from, &last, until_ms)?.map_or(time, Target::Before);
+            let start = replay::start_of(&volume, &last)?;
+            // The leader's clock has dated the snapshot, and the database's may be ahead of that.
+            if ends_later(&log, (from, start), &last, until_ms)? {
+                return Err(std::io::Error::other(replay::TOO_LATE));
+            }
+            let target = early_stop(&log, from.max(start), &last, until_ms)?.map_or(time, Target::Before);
             Replay::prepare(&volume, &log, &last, &target)
         });
         let prepared = prepared.await?;

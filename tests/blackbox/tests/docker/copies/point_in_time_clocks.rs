@@ -1,6 +1,6 @@
 //! A restore to a time after the clock of the database's host has jumped.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::point_in_time::Database;
 use crate::data::setup::until_says;
@@ -68,4 +68,19 @@ fn a_time_that_a_clock_has_skipped_is_refused() {
     let between = database.write();
     write_with_clock(&database, "+0");
     assert_refused(&database, between);
+}
+
+#[test]
+fn a_backup_with_later_commits_is_refused_although_the_leader_dates_it_earlier() {
+    let database = start();
+    let (host, ahead) = (&database.host, SignedDuration::from_secs(20));
+    // So small a jump does not end the chain.
+    set_clock(&database, "+20");
+    let first = host.ok("ctl backup list p/data -o json | jq -r '.items[0].name'");
+    let moment = database.write();
+    host.ok("docker exec p-db-1 psql -c 'drop table commits' -c checkpoint; ctl backup run p");
+    let restore = format!("ctl backup restore p/data --at {} --as copy", moment + ahead);
+    host.refuses(&restore, "already has later commits");
+    host.ok(&format!("{restore} --snapshot {first}"));
+    database.commits.assert_as_of(moment.into(), &database.rows_in("p_copy"));
 }
