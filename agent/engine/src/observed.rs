@@ -35,6 +35,8 @@ pub struct Container {
     pub volumes: VolumesByPath,
     /// Set if it is somebody's copy of our container, with the same labels, that differs from it: says how.
     pub drift: Option<&'static str>,
+    /// It runs a database whose settings were mounted from a directory that has since been replaced or deleted.
+    pub has_lost_settings: bool,
     pub state: ContainerState,
 }
 

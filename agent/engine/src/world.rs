@@ -179,6 +179,7 @@ impl World {
             volumes: self.volumes.get(&made_for.container.image).cloned().unwrap_or_default(),
             state,
             drift: None,
+            has_lost_settings: false,
         };
         self.engine.insert(id.into(), container);
     }

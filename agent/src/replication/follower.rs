@@ -1,6 +1,6 @@
 //! Keeps a running follower connected to its primary's address, and notices if it can never catch up.
 
-use agent_postgres::settings::{Circumstances, DIRECTORY, PASSWORD_FILE, connection, settings};
+use agent_postgres::settings::{Circumstances, connection, settings};
 use agent_postgres::{FollowerReading, FollowerWatch, Lsn, sql};
 use proto::assignment::Assignment;
 use proto::id::NodeId;
@@ -24,7 +24,6 @@ pub async fn keep(
     report: impl Fn(SyncReport),
 ) {
     let (began, mut watch, mut copy, mut replayed) = (Instant::now(), FollowerWatch::default(), None, None);
-    let mut has_password = None;
     loop {
         let (_, duty) = duty_of(&tasks.borrow_and_update());
         if copy.is_none() {
@@ -34,13 +33,7 @@ pub async fn keep(
         let wanted = settings(&duty, Circumstances { free_bytes, ..Circumstances::default() });
         let unwritten = server.configure(wanted.clone()).await.err();
         let reading: Option<FollowerReading> = server.read(sql::READ_FOLLOWER, true).await;
-        if reading.is_some() && has_password.is_none() {
-            has_password = sees_password(&server).await;
-        }
         let (stage, problem) = match &reading {
-            Some(_) if has_password == Some(false) => {
-                (SyncStage::Broken, "the follower has lost its password with the agent's directory".to_owned())
-            }
             Some(reading) => {
                 if reading.settings != wanted.digest {
                     server.reload().await;
@@ -66,13 +59,6 @@ pub async fn keep(
             () = sleep(if reading.is_some() { AGAIN_AFTER } else { STARTING_LOOK_EVERY }) => {}
         }
     }
-}
-
-/// If the agent's directory was restored from a copy, a running container still mounts the one that was deleted. Its
-/// follower goes on streaming, but can never connect again. `None` if the container cannot be asked.
-fn sees_password(server: &Server) -> impl Future<Output = Option<bool>> + use<> {
-    let asked = server.run(&["sh", "-c", &format!("test -e {DIRECTORY}/{PASSWORD_FILE} || echo missing")]);
-    async { Some(!asked.await?.contains("missing")) }
 }
 
 async fn is_missing(copy: Option<Arc<FollowerCopy>>, duty: SyncDuty) -> bool {

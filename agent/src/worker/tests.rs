@@ -131,6 +131,7 @@ impl ContainerRuntime for Bench {
                 volumes: request.volumes.clone(),
                 state: ContainerState::Created,
                 drift: None,
+                has_lost_settings: false,
             };
             s.containers.insert(id.clone(), container);
             Created { id, warnings: Vec::new() }

@@ -21,6 +21,7 @@ pub(super) const COUNTED_KEPT: usize = 2;
 /// time, and a container of ours beside the copy would be a second writer.
 const REMOVED_HOLD_MS: u64 = 5_000;
 const REMOVED: &str = "its container was removed from outside Wherry";
+const LOST_SETTINGS: &str = "the database was restarted, because its settings were replaced with the agent's directory";
 
 impl TaskMemory {
     /// Counts a restart whenever the container shows a new start time, whoever started it.
@@ -66,8 +67,12 @@ impl TaskMemory {
         self.halted |= reverted.is_some() && self.stop_sent && self.status.phase == Phase::Running;
         match container {
             // Keep `die_event_pending`: this observation may predate the `die` event.
-            Some(Container { id, state: ContainerState::Running { started_at, .. }, .. }) => {
+            Some(Container { id, state: ContainerState::Running { started_at, .. }, has_lost_settings, .. }) => {
                 self.seen_running(assignment, (id, *started_at), at_start, now, wall);
+                // Only a new start mounts the directory again.
+                if *has_lost_settings {
+                    self.unhealthy_stop_reason = Some(LOST_SETTINGS.to_owned());
+                }
             }
             Some(Container { id, state: ContainerState::Exited(exit), .. }) => {
                 self.die_event_pending = false;

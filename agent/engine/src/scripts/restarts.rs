@@ -1,5 +1,9 @@
 //! How often a task was restarted: counted by its container's processes, whatever becomes of the agent.
 
+use proto_model::assignment::Assignment;
+use proto_model::spec::RestartPolicy;
+
+use super::super::action::Step;
 use super::super::world::World;
 use super::{check_script, made_for, task};
 
@@ -146,4 +150,20 @@ fn a_ledger_of_before_goes_on_from_what_was_told() {
     assert_eq!(restarts(&world), Some(1), "the process that runs is among them");
     restart_task(&mut world);
     assert_eq!(restarts(&world), Some(2));
+}
+
+#[test]
+fn a_database_that_has_lost_its_settings_is_restarted_whatever_its_policy() {
+    let mut world = running();
+    world.assign(Assignment { restart: RestartPolicy::No, ..made_for(&["t1", "web.1"]) });
+    world.engine.get_mut("c1").unwrap().has_lost_settings = true;
+    world.list();
+    world.turn();
+    assert!(matches!(world.memory.tasks[&task("t1")].busy, Some(Step::Stop { .. })));
+    world.engine.get_mut("c1").unwrap().has_lost_settings = false;
+    world.succeed(task("t1"));
+    world.turn();
+    world.now = world.now.after_ms(60_000);
+    world.turn();
+    assert!(matches!(world.memory.tasks[&task("t1")].busy, Some(Step::Start { .. })));
 }

@@ -5,6 +5,7 @@ use super::super::translate::{self, Facts};
 use super::super::{Container, ContainerState, CreateRequest, Created, Identity, RuntimeError};
 use super::failure::Object;
 use super::{DockerRuntime, gone_is_fine, plain};
+use agent_postgres::settings::DIRECTORY;
 use bollard::errors::Error;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{
@@ -221,7 +222,8 @@ impl DockerRuntime {
         let on_request = self.ended_on_request(&inspected, self.deadlines().look).await?;
         let seen = seen::container(&inspected)
             .map_err(|error| RuntimeError::Nonsense { call: INSPECT, cause: error.to_string() })?;
-        let container = Container { state: seen.state.ended(on_request), drift: self.drift(&inspected), ..seen };
+        let (drift, has_lost_settings) = (self.drift(&inspected), has_lost_settings(&inspected));
+        let container = Container { state: seen.state.ended(on_request), drift, has_lost_settings, ..seen };
         self.shared.last_seen.lock().insert(container.id.clone(), container.clone());
         Ok(container)
     }
@@ -306,6 +308,7 @@ impl DockerRuntime {
         match self.look_at(&container.id, self.deadlines().look_within_list).await {
             Ok(inspected) => {
                 (container.volumes, container.drift) = (seen::volumes(&inspected), self.drift(&inspected));
+                container.has_lost_settings = has_lost_settings(&inspected);
                 container.state = match self.ended_on_request(&inspected, self.deadlines().look_within_list).await {
                     Ok(on_request) => seen::state(&inspected.state).ended(on_request),
                     Err(gone @ RuntimeError::Unreachable { .. }) => return Err(gone),
@@ -322,6 +325,12 @@ impl DockerRuntime {
         }
         Ok(Some(container))
     }
+}
+
+fn has_lost_settings(inspected: &Inspected) -> bool {
+    let Inspected { id, state, mounts, .. } = inspected;
+    let mount = mounts.iter().find(|mount| mount.kind == "bind" && mount.destination == DIRECTORY);
+    mount.is_some_and(|mount| super::process::has_other_directory(state.pid, id, DIRECTORY, &mount.source))
 }
 
 /// The label filter that selects this cluster's containers on this node.

@@ -1,9 +1,11 @@
-//! Uses the host's /proc for what Docker has no API for: killing an exec, and finding an application's user.
+//! Uses the host's /proc for what Docker has no API for: killing an exec, and finding an application's user and mounts.
 //!
 //! Never signals a process whose cgroup does not name the container.
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 
 /// Maximum number of processes examined per container.
 const LOOKED_AT: usize = 64;
@@ -50,6 +52,13 @@ pub fn signal_exec(pid: i64, container_id: &str, signal: Signal) {
     if let Some(leader) = leader.filter(|_| belongs_to(pid, container_id)) {
         let _ = kill_process_group(leader, signal).or_else(|_| kill_process(leader, signal));
     }
+}
+
+/// Whether the container's `inside` is no longer the host's `source`. False if that cannot be seen, as in a sandbox.
+pub fn has_other_directory(pid: i64, container_id: &str, inside: &str, source: &str) -> bool {
+    let identify = |path: &str| fs::metadata(path).map(|found| (found.dev(), found.ino()));
+    let differs = |mounted| identify(source).map_or_else(|why| why.kind() == ErrorKind::NotFound, |it| it != mounted);
+    identify(&format!("/proc/{pid}/root{inside}")).is_ok_and(differs) && belongs_to(pid, container_id)
 }
 
 pub fn belongs_to(pid: i64, container_id: &str) -> bool {

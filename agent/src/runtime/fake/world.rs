@@ -341,6 +341,7 @@ fn seen(id: &str, container: &FakeContainer) -> Container {
         volumes: volumes(&container.request),
         state: container.state.clone(),
         drift: None,
+        has_lost_settings: false,
     }
 }
 

@@ -286,6 +286,7 @@ fn parse_labels(
         spec_hash: labels.get(label::SPEC_HASH).cloned().unwrap_or_default(),
         volumes: BTreeMap::new(),
         drift: None,
+        has_lost_settings: false,
         state,
     })
 }

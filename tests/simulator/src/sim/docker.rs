@@ -67,6 +67,7 @@ impl Docker {
             volumes: BTreeMap::new(),
             state: ContainerState::Running { started_at: Wall(1), pid: 1 },
             drift: None,
+            has_lost_settings: false,
         };
         let foreign =
             Real { shown, foreign: true, image: "other".into(), address: None, ports: Vec::new(), runs: 1, began: 0 };
@@ -96,6 +97,7 @@ impl Docker {
             volumes: volumes(made_for, handed_over),
             state: ContainerState::Created,
             drift: None,
+            has_lost_settings: false,
         };
         let made = Real {
             shown,

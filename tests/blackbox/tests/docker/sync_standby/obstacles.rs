@@ -8,7 +8,9 @@ use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::postgres::{Session, query};
 use tests_blackbox::docker::quorum::{eventually, start_again};
 
-use super::setup::{Evidence, follower_on, port_of, start_on_first, two_hosts, until_in_sync, until_volume};
+use super::setup::{
+    Evidence, SYNC, apply, follower_on, manifest, port_of, start_on_first, two_hosts, until_in_sync, until_volume,
+};
 
 fn a_setting_that_overrides_the_followers_is_reported(cluster: &Cluster) {
     let change = |how: &str| {
@@ -56,16 +58,27 @@ fn commits_are_released_while_no_connection_is_left(cluster: &Cluster) {
     until_in_sync(cluster);
 }
 
-fn a_follower_whose_settings_were_restored_from_a_copy_is_replaced(cluster: &Cluster) {
-    let second = &cluster.hosts[1];
+/// `dispose` is a command that takes the directory which the container has mounted.
+fn replace_settings_by_a_copy(cluster: &Cluster, at: usize, container: &str, dispose: &str) {
+    let host = &cluster.hosts[at];
     let mounts = "{{range .Mounts}}{{if eq .Destination \"/run/wherry-postgres\"}}{{.Source}}{{end}}{{end}}";
-    let dir = second.ok(&format!("docker inspect -f '{mounts}' {}", follower_on(second)));
-    second.end("agent", Signal::KILL);
-    second.ok(&format!("cp -a {dir} {dir}.copy && rm -r {dir} && mv {dir}.copy {dir}"));
-    start_again(cluster, 1);
-    query(&cluster.switch, port_of(0), "select pg_terminate_backend(pid) from pg_stat_replication").expect("it ends");
-    eventually("the cause is named", || cluster.hosts[0].ok("ctl events").contains("has lost its password"));
+    let dir = host.ok(&format!("docker inspect -f '{mounts}' {container}"));
+    let started = || host.sh(&format!("docker inspect -f '{{{{.State.StartedAt}}}}' {container}")).out;
+    let before = started();
+    host.end("agent", Signal::KILL);
+    host.ok(&format!("cp -a {dir} {dir}.copy && {dispose} {dir} && mv {dir}.copy {dir}"));
+    start_again(cluster, at);
+    eventually("it is restarted", || started() != before);
     until_in_sync(cluster);
+}
+
+fn settings_that_were_replaced_by_a_copy_are_mounted_again(cluster: &Cluster) {
+    replace_settings_by_a_copy(cluster, 1, &follower_on(&cluster.hosts[1]), "rm -r");
+    eventually("the cause is named", || cluster.hosts[0].ok("ctl events").contains("its settings were replaced"));
+    replace_settings_by_a_copy(cluster, 0, "p-db-1", "mv -t .");
+    eventually("it answers", || query(&cluster.switch, port_of(0), "select 1").is_ok());
+    cluster.disconnect(1);
+    query(&cluster.switch, port_of(0), "create table mounted ()").expect("the commit is released");
 }
 
 #[test]
@@ -77,5 +90,19 @@ fn obstacles_are_reported_and_leave_no_commit_waiting() {
     an_upgrade_is_not_undone(&cluster);
     commits_are_released_while_no_connection_is_left(&cluster);
     a_setting_that_overrides_the_followers_is_reported(&cluster);
-    a_follower_whose_settings_were_restored_from_a_copy_is_replaced(&cluster);
+    settings_that_were_replaced_by_a_copy_are_mounted_again(&cluster);
+}
+
+#[test]
+fn commits_are_released_although_the_agents_commands_have_no_name_and_may_not_signal() {
+    let cluster = two_hosts(15);
+    let _evidence = Evidence::of(&cluster);
+    start_on_first(&cluster, 15);
+    let manifest = manifest(15, SYNC).replace("pull_policy", "cap_drop: [KILL]\n    pull_policy");
+    let manifest = manifest.replace(", PGUSER: postgres", "").replace("pg_isready", "pg_isready -U postgres");
+    apply(&cluster.hosts[0], &manifest);
+    // As under `user: '1234'`.
+    cluster.hosts[0].ok("docker exec p-db-1 sed -i /^root:/d /etc/passwd");
+    until_in_sync(&cluster);
+    commits_are_released_while_no_connection_is_left(&cluster);
 }

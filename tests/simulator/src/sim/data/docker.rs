@@ -91,6 +91,7 @@ impl Docker {
             spec_hash: assignment.spec_hash.clone(),
             volumes,
             drift: None,
+            has_lost_settings: false,
             state: ContainerState::Created,
         };
         self.containers.insert(id.clone(), TaskContainer { shown, mounts });
