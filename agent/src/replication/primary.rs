@@ -123,7 +123,8 @@ impl Primary<'_> {
             // Nobody would notice a lost follower, so the copy must not stay in sync.
             report.stage = SyncStage::Stalled;
         }
-        if is_released && reading.as_ref().is_none_or(|reading| reading.waits_for.is_empty()) && unwritten.is_empty() {
+        let is_alone = reading.as_ref().map_or_else(|| self.server.is_configured(), |it| it.waits_for.is_empty());
+        if is_released && is_alone && unwritten.is_empty() {
             let _ = confirm_release(self.data_dir, &duty);
         }
         let is_done = reading.is_some_and(|reading| self.do_chores(&duty, &reading));

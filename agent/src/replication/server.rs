@@ -3,6 +3,7 @@
 use agent_postgres::settings::Settings;
 use agent_postgres::sql;
 use proto::id::TaskId;
+use proto::spec::Hook;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +18,11 @@ use crate::view::View;
 /// A server that refuses sessions for longer is reported, and is asked less often.
 const STARTS_WITHIN: Duration = Duration::from_secs(15);
 pub const AGAIN_AFTER: Duration = Duration::from_secs(3);
+const OWNER: &str = r#"stat -c %u:%g "$PGDATA/postmaster.pid""#;
 const HANG_UP: &str = r#"read -r pid <"$PGDATA/postmaster.pid" && kill -HUP "$pid""#;
-/// Also succeeds if the server has no connection left.
+/// Also succeeds if the server has no connection left. Without a name, it needs the user's line in `/etc/passwd`.
 const IS_READY: &str = r#"{ read -r skip; read -r skip; read -r skip; read -r port; read -r socket; read -r address; } \
-<"$PGDATA/postmaster.pid" && [ -n "$address" ] && exec pg_isready -q -h "${socket:-localhost}" -p "$port""#;
+<"$PGDATA/postmaster.pid" && [ -n "$address" ] && exec pg_isready -qU postgres -h "${socket:-localhost}" -p "$port""#;
 const SHUT_OUT_AFTER: Duration = Duration::from_secs(2);
 const COMMAND_WITHIN_MS: u64 = 5_000;
 
@@ -32,6 +34,8 @@ pub struct Server {
     dir: SettingsDir,
     session: Option<Psql>,
     failure: Option<Failure>,
+    /// Whether it was told to read the present settings. An earlier agent may have died before it could tell it.
+    is_told: bool,
 }
 
 #[derive(Debug)]
@@ -50,7 +54,7 @@ impl Server {
         task: TaskId,
         dir: SettingsDir,
     ) -> Server {
-        Server { runtime, views, task, dir, session: None, failure: None }
+        Server { runtime, views, task, dir, session: None, failure: None, is_told: false }
     }
 
     /// `None` unless it runs.
@@ -120,21 +124,36 @@ impl Server {
     pub async fn configure(&mut self, settings: Settings) -> Result<(), String> {
         let dir = self.dir.clone();
         let runs = self.session.is_some() || self.container().is_some();
-        if runs && blocking(move || dir.write(&settings)).await? {
+        // Without a reading, nothing else would show that a signal has failed.
+        if runs && (blocking(move || dir.write(&settings)).await? || !self.is_told && self.shuts_out()) {
             self.reload().await;
         }
         Ok(())
     }
 
+    /// For a server that cannot be read: whether it was told of the last settings, or gets them when it starts.
+    pub fn is_configured(&self) -> bool {
+        self.views.borrow().pids.as_ref().is_some_and(|pids| self.is_told || !pids.contains_key(&self.task))
+    }
+
     /// The next reading shows whether this has worked.
     pub async fn reload(&mut self) {
-        if let Some(psql) = &mut self.session
-            && psql.rows(sql::RELOAD).await.is_ok()
-        {
-            return;
-        }
+        let has_asked = match &mut self.session {
+            Some(psql) => psql.rows(sql::RELOAD).await.is_ok(),
+            None => false,
+        };
         // Commits that wait may have taken all connections.
-        self.run(&["sh", "-c", HANG_UP]).await;
+        self.is_told = has_asked || self.hang_up().await.is_some();
+    }
+
+    /// As the server's own user, because root may lack the capability to signal it.
+    fn hang_up(&self) -> impl Future<Output = Option<()>> + use<> {
+        let (runtime, container, owner) = (Arc::clone(&self.runtime), self.container(), self.run(&["sh", "-c", OWNER]));
+        async move {
+            let user = owner.await.map(|owner| owner.trim().to_owned());
+            let hook = Hook { command: ["sh", "-c", HANG_UP].map(str::to_owned).into(), user, ..Hook::default() };
+            (runtime.run_hook(&container?, &hook, COMMAND_WITHIN_MS).await.ok()?.exit_code == 0).then_some(())
+        }
     }
 
     /// The output of a command in the container, if it succeeds.

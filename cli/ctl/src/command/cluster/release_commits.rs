@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub async fn run(session: &mut Session, args: &ReleaseCommitsArgs) -> Result<Exit, Failure> {
     checks::root("releasing commits", "run the command with sudo, or as root")?;
-    let layout = supervisor(session, args.dir.as_deref()).layout;
+    let layout = supervisor(session, args.dir.as_deref()).with_configured_dirs()?.layout;
     let set = agent_files::assignments(&layout).ok_or_else(|| {
         Failure::refused(format!("this host is not a node: {} has no tasks", layout.agent.display()))
             .hint("if the host joined with --dir, specify the same directory")
