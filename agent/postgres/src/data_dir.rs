@@ -131,7 +131,10 @@ pub fn unpark(volume: &Path) -> io::Result<()> {
         let Some(place) = if_present(parked.dir(&state_of(&dir)?))? else { continue };
         let present = own_slots(&dir)?;
         for slot in place.names()?.iter().filter(|slot| !present.contains(slot)) {
-            place.move_to(slot, &dir.dir(SLOTS)?)?;
+            let slots = dir.dir(SLOTS)?;
+            // The volume may have a new owner, and PostgreSQL does not start with a slot that it cannot write.
+            place.dir(slot).map_or(Ok(()), |slot| slot.give_to(slots.owner()?))?;
+            place.move_to(slot, &slots)?;
         }
     }
     parked.names()?.iter().try_for_each(|name| parked.remove(name))
@@ -153,6 +156,7 @@ fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 mod tests {
     use super::*;
     use std::fs;
+    use std::os::unix::fs::MetadataExt;
     use std::path::PathBuf;
 
     /// Returns the volume and its data directory.
@@ -197,8 +201,11 @@ mod tests {
         park(&volume).unwrap();
         assert!(!has("wherry_archive") && has("theirs") && slot_dirs(&volume).is_empty());
         assert_eq!(fs::read_to_string(data.join(ACCESS)).unwrap(), "local all all trust\n");
+        std::os::unix::fs::chown(data.join(SLOTS), Some(1234), None).unwrap();
         unpark(&volume).unwrap();
-        assert!(has("wherry_archive"));
+        for path in ["wherry_archive", "wherry_archive/state"] {
+            assert_eq!(fs::metadata(data.join(SLOTS).join(path)).unwrap().uid(), 1234);
+        }
         park(&volume).unwrap();
         fs::write(data.join(CONTROL), "another server has run").unwrap();
         unpark(&volume).unwrap();

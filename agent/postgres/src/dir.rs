@@ -68,6 +68,12 @@ impl Dir {
         self.0.metadata().map(|metadata| (metadata.uid(), metadata.gid()))
     }
 
+    /// Changes the owner of the directory, and of the regular files in it.
+    pub fn give_to(&self, (user, group): (u32, u32)) -> io::Result<()> {
+        let files = self.names()?.into_iter().filter_map(|name| self.file(&name).ok());
+        files.chain([self.0.try_clone()?]).try_for_each(|file| fchown(&file, Some(user), Some(group)))
+    }
+
     /// Replaces the file in one step, durably. Only the directory's owner can read it.
     pub fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.write_as(name, bytes, self.owner()?, 0o600)
