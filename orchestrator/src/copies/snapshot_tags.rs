@@ -42,7 +42,7 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     tags.push(format!("epoch={}", state.epoch().0));
     tags.extend(origin::adopted(state).into_iter().map(|epoch| format!("succeeds={}", epoch.0)));
     // While the clock is behind, its date would rank the snapshot below older ones.
-    let behind_ms = state.clocks().doubt.map_or(0, |doubt| doubt.by_ms.min(0).unsigned_abs());
+    let behind_ms = state.jumped_ms(copy.taken, copy.taken_at).min(0).unsigned_abs();
     let (taken, earliest) = (copy.taken_at.0.saturating_add(behind_ms), state.earliest_at(copy.taken, copy.taken_at));
     tags.extend([format!("bytes={}", copy.bytes), format!("taken={taken}"), format!("{ORDER}={}", copy.taken.0)]);
     tags.extend((earliest.0 < taken).then(|| format!("{EARLIEST}={}", earliest.0)));
@@ -243,6 +243,18 @@ mod tests {
         save(1, 900);
         assert_eq!(save(2, 20), [900, 901]);
         assert_eq!(save(4, 22), [900, 20, 22]);
+    }
+
+    #[test]
+    fn a_jump_back_that_the_log_does_not_show_yet_leaves_no_wrong_date() {
+        use crate::engine::{Command, Stamped, apply};
+        use proto::revision::Time;
+
+        let (mut state, place) = (State::empty(), crate::engine::model::copies::CopyPlace::Target("far".to_owned()));
+        let command = Command::Bootstrap { cluster: ClusterId(1), ranges: Default::default() };
+        apply(&mut state, &Stamped { at: Time(1), wall: Wall(900_000_000), request: None, by: None, command });
+        let copy = GoodCopy { place, taken: Time(6), taken_at: Wall(7_000), bytes: 1, pause_ms: 0 };
+        assert!(write(&state, None, &copy).contains(&"taken=900000005".to_owned()));
     }
 
     fn with(tags: &str) -> Option<v1::BackupSnapshot> {

@@ -21,8 +21,12 @@ impl State {
 
     /// The same for a decision that `apply` does not check again, since the log may not show a jump yet.
     pub fn earliest_at(&self, now: Time, wall: Wall) -> Wall {
-        let ahead_ms = self.doubted_ms().saturating_add(self.unseen_jump_ms(now, wall).unwrap_or(0));
-        Wall(wall.0.saturating_sub(ahead_ms.max(0).unsigned_abs()))
+        Wall(wall.0.saturating_sub(self.jumped_ms(now, wall).max(0).unsigned_abs()))
+    }
+
+    /// The sum of the jumps that are doubted, and of one that the log does not show yet.
+    pub fn jumped_ms(&self, now: Time, wall: Wall) -> i64 {
+        self.doubted_ms().saturating_add(self.unseen_jump_ms(now, wall).unwrap_or(0))
     }
 
     /// `wall` without a jump back that is still doubted, or not in the log yet. A preview's lifetime starts then.
