@@ -116,6 +116,9 @@ pub(crate) fn has_room_for_seed(dir: &Path, bytes: u64) -> std::io::Result<bool>
 /// Certificates are renewed at half of their life, so with a quarter left that has failed for a long time.
 fn certificate_problem(from_ms: u64, until_ms: u64, now_ms: u64) -> Option<String> {
     let left_ms = until_ms.saturating_sub(now_ms);
+    if left_ms == 0 {
+        return Some("by its host's clock, the node's certificate has expired; check that clock first".to_owned());
+    }
     let days = left_ms.div_ceil(DAY_MS);
     (left_ms < until_ms.saturating_sub(from_ms) / 4)
         .then(|| format!("the node's certificate expires within {days}d and has not been renewed; see the agent's log"))
@@ -129,5 +132,6 @@ mod tests {
     fn a_certificate_is_named_once_its_renewal_is_long_overdue() {
         assert_eq!(certificate_problem(0, 30 * DAY_MS, 20 * DAY_MS), None);
         assert!(certificate_problem(0, 30 * DAY_MS, 23 * DAY_MS).is_some_and(|text| text.contains("within 7d")));
+        assert!(certificate_problem(0, 30 * DAY_MS, 365 * DAY_MS).is_some_and(|text| text.contains("clock")));
     }
 }

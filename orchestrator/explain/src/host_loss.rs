@@ -77,6 +77,8 @@ fn data(state: &State) -> Vec<Finding> {
             "Wherry does not copy host paths or external volumes; back them up yourself, or use a named volume"
         } else if state.copy_policy(volume).is_some_and(|policy| policy.backup.is_some()) {
             "`backup` is set, but there is no backup yet; make one now with `ctl backup run PROJECT`"
+        } else if state.copy_policy(volume).is_some_and(|policy| policy.standby.is_some()) {
+            "`standby` is set, but there is no copy yet; `ctl volume list` shows how far it is"
         } else {
             "set `standby` or `backup` under each volume's `x-wherry` key, and check the copies with `ctl volume list`"
         };

@@ -7,6 +7,7 @@ use proto_model::id::{NodeId, ProjectName};
 use proto_model::limits::LEASE_MS;
 use proto_model::revision::Wall;
 use proto_model::states::{NodeState, TaskState};
+use proto_model::wall_clock::describe_difference;
 use std::collections::BTreeMap;
 
 use super::{Explanation, Next, Summary, global, port_problem_of};
@@ -100,6 +101,10 @@ pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool
         (Reachability::Up, _) if node.is_shutting_down() => {
             (summary.reason, "tasks without data move to other nodes; the others wait until the node is back".into())
         }
+        (Reachability::Up, "") if let Some(ms) = state.clocks().differences.get(&id).filter(|_| !node.draining) => (
+            format!("the node's clock is {} the leader's", describe_difference(*ms)),
+            "run `date -u` on both hosts, and synchronise the clock that is wrong".into(),
+        ),
         (Reachability::Up, _) if !has_session => (
             "the node's agent is not connected; it may be restarting, or the servers may be refusing it".to_owned(),
             format!(

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
 use crate::states::states;
+use crate::wall_clock::describe_difference;
 
 /// A clock that is off by more than this confuses logs and schedules.
 const CLOCK_WARNING_MS: u64 = 5_000;
@@ -73,7 +74,9 @@ impl Finding {
             _ => Level::Warning,
         };
         let (seconds, way) = (offset_ms.unsigned_abs() / 1_000, if offset_ms > 0 { "ahead of" } else { "behind" });
-        Finding::new("clock", level, format!("its clock is {seconds} s {way} {reference}"))
+        let difference =
+            if level == Level::Error { describe_difference(offset_ms) } else { format!("{seconds} s {way}") };
+        Finding::new("clock", level, format!("its clock is {difference} {reference}"))
             .remedy("synchronise the clock that is wrong, for example with `timedatectl set-ntp true`")
     }
 }
@@ -100,6 +103,6 @@ mod tests {
         let judged = |theirs| Finding::of_clock(clock_offset_ms(theirs, 4_000_000, 4_060_000), "ours");
         assert_eq!(judged(4_030_000).level, Level::Ok);
         assert_eq!(judged(4_070_000).message, "its clock is 10 s ahead of ours");
-        assert_eq!((judged(0).level, judged(0).message.as_str()), (Level::Error, "its clock is 4000 s behind ours"));
+        assert_eq!((judged(0).level, judged(0).message.as_str()), (Level::Error, "its clock is 1h7m behind ours"));
     }
 }

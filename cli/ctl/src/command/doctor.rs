@@ -25,6 +25,7 @@ const ALERTS: &[(AlertKind, &str, Level, AlertText)] = &[
     (AlertKind::NodeCloned, "clone", Level::Error, |alert| alert.cause.clone()),
     (AlertKind::StateWentBack, "restore", Level::Error, |alert| format!("{}: {}", alert.summary, alert.cause)),
     (AlertKind::ClockJumped, "clock", Level::Warning, |alert| alert.summary.clone()),
+    (AlertKind::ClockDiffers, "clock", Level::Warning, |alert| alert.summary.clone()),
     (AlertKind::RestoreIncomplete, "restore", Level::Warning, |alert| {
         format!("since the cluster was restored, {}", alert.summary)
     }),
@@ -123,13 +124,14 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     report.cluster = of_cluster(&snapshot);
     for volume in snapshot.volumes.iter().filter(|volume| volume.state() == Some(VolumeState::Reverted)) {
         let text = format!("volume {} may have older data than it had before", proto::copies::title(volume));
-        let remedy = format!("`{}` shows how to choose its data", proto::command!("ctl why {}", volume.project));
+        let remedy =
+            format!("`{}` shows how to choose its data", proto::command!("ctl why project {}", volume.project));
         report.cluster.push(Finding::new("volumes", Level::Error, text).remedy(remedy));
     }
     let is_missed = |volume: &&v1::Volume| volume.state() == Some(VolumeState::Missing) && volume.needed;
     for volume in snapshot.volumes.iter().filter(is_missed) {
         let text = format!("volume {} is missing from its node", proto::copies::title(volume));
-        let remedy = format!("`{}` shows how to go on", proto::command!("ctl why {}", volume.project));
+        let remedy = format!("`{}` shows how to go on", proto::command!("ctl why project {}", volume.project));
         report.cluster.push(Finding::new("volumes", Level::Error, text).remedy(remedy));
     }
     // An older server has no exports.
@@ -139,10 +141,12 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         };
         report.cluster.extend(export.problems.first().map(|problem| failing(problem).remedy("see `ctl export list`")));
     }
+    let leading = snapshot.servers.iter().find(|server| server.role == "leader" && !server.hostname.is_empty());
+    let leader = leading.map_or("the leader".to_owned(), |server| format!("the leader ({})", server.hostname));
     let before_ms = now_ms();
     let v1::CheckHostsResponse { hosts: checks, findings } =
         client.call_if_supported(v1::CheckHostsRequest {}).await?.unwrap_or_default();
-    report.cluster.extend(of_leaders_clock(&checks, before_ms, now_ms()));
+    report.cluster.extend(of_leaders_clock(&checks, &leader, before_ms, now_ms()));
     report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
     // Only an admin gets this far, so no refusal is added to the audit log.
     report.cluster.extend(super::token::findings(&client).await);
@@ -164,7 +168,7 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
             findings[0].remedy.insert_str(0, "first check the leader's clock, as described above. Otherwise ");
         }
         if node.state() != Some(NodeState::Down) {
-            findings.extend(of_host(checks.remove(&info.id)));
+            findings.extend(of_host(checks.remove(&info.id), &leader));
         }
         let (name, version, tunnel) = (info.hostname, info.agent_version, node.tunnel.clone());
         report.hosts.push(HostFindings { name, version, tunnel, tasks: node.tasks, findings });
@@ -173,11 +177,11 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
 }
 
 /// Compares the leader's clock with that of ctl, which is the only other one that a single host meets.
-fn of_leaders_clock(checks: &[v1::HostCheck], before_ms: u64, after_ms: u64) -> Option<Finding> {
+fn of_leaders_clock(checks: &[v1::HostCheck], leader: &str, before_ms: u64, after_ms: u64) -> Option<Finding> {
     let check = checks.iter().find(|check| check.at_unix_ms != 0)?;
     let leaders_ms = check.at_unix_ms.saturating_sub_signed(check.clock_offset_ms);
     let ahead_ms = clock_offset_ms(leaders_ms, before_ms, after_ms);
-    let text = format!("the leader's clock is {} this machine's", describe_difference(ahead_ms));
+    let text = format!("the clock of {leader} is {} this machine's", describe_difference(ahead_ms));
     let remedy = "run `date -u` here and on the leader's host, and synchronise the clock that is wrong, for example \
         with `sudo timedatectl set-ntp true`";
     (ahead_ms.unsigned_abs() >= JUMP_MIN_MS).then(|| Finding::new("clock", Level::Warning, text).remedy(remedy))
@@ -196,10 +200,12 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     let away = snapshot.servers.iter().filter(|server| server.state() != Some(ServerState::Ready));
     let mut findings = Vec::from_iter(away.map(|server| {
         let name = if server.hostname.is_empty() { &server.id } else { &server.hostname };
+        // A host that has joined again has a second server of this name.
+        let is_shared = snapshot.servers.iter().any(|other| other.hostname == *name && other.id != server.id);
         Finding::new("servers", Level::Error, format!("the server on {name} is {}; {safety}", server.state)).remedy(
             format!(
                 "run `sudo wherry doctor --local` on that host; if the host is permanently lost, run `{}`",
-                command!("ctl server remove {}", name)
+                command!("ctl server remove {}", if is_shared { &server.id } else { name })
             ),
         )
     }));
@@ -242,6 +248,12 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
     let conditions = node.conditions.clone().unwrap_or_default();
     let ports = conditions.forwards.into_iter().map(|forward| ("ports", Level::Error, forward.problem));
     let gateway = conditions.gateway_problem.lines().map(|line| ("gateway", Level::Warning, line.to_owned()));
+    let orphans = conditions.strangers.iter().filter(|orphan| orphan.running).map(|orphan| {
+        let remedy = format!("unless you need it, run `{}` on that host", command!("docker rm -f {}", orphan.name));
+        Finding::new("node", Level::Warning, format!("container {} runs, but belongs to no task", orphan.name))
+            .remedy(remedy)
+    });
+    findings.extend(orphans);
     let others = [
         ("network", Level::Error, conditions.network_problem),
         ("certificate", Level::Warning, conditions.certificate_problem),
@@ -252,7 +264,7 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
 }
 
 /// `check` is `None` if the leader is too old to ask.
-fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
+fn of_host(check: Option<v1::HostCheck>, leader: &str) -> Vec<Finding> {
     let unchecked = |why: &str| {
         let remedy = "if the host runs a version older than 0.3.0, run `ctl cluster upgrade`; otherwise run \
              `sudo wherry doctor --local` on the host";
@@ -265,7 +277,7 @@ fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
         }
         Some(check) if !check.problem.is_empty() => unchecked(&format!("it {}", check.problem)),
         Some(check) => {
-            let clock = Finding::of_clock(check.clock_offset_ms, "the leader's");
+            let clock = Finding::of_clock(check.clock_offset_ms, &format!("that of {leader}"));
             let findings = check.findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok());
             // Only the host commands know how a host without systemd is started.
             let at_boot = "run `sudo wherry doctor --local` on that host to see the command that must run at each boot";

@@ -41,9 +41,14 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
     }
     let listen = saved_flags::listen(host);
     let gone = listen.filter(|ip| server.is_some() && !is_own(*ip));
-    // An agent beside a server needs no certificate to reach it.
-    let reconnect = match server.is_none() && agent_files::identity(layout).is_some_and(|own| own.is_over(now_ms())) {
-        true => expiry_remedy(&start),
+    let has_expired = agent_files::identity(layout).is_some_and(|own| own.is_over(now_ms()));
+    // A session outlasts the certificate, so nothing else may show this.
+    findings.extend(has_expired.then(|| {
+        Finding::new("clock", Level::Warning, "by this host's clock, the node's certificate has expired".to_owned())
+            .remedy(expiry_remedy(server.is_some(), &start))
+    }));
+    let reconnect = match has_expired {
+        true => expiry_remedy(server.is_some(), &start),
         false => reconnect_remedy(server.is_some(), &dir_flag(host, asked)),
     };
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
@@ -139,7 +144,14 @@ fn dir_flag(host: &Supervisor, asked: &HostSelection) -> CommandLine {
 }
 
 /// A clock that is far ahead makes a valid certificate look expired.
-fn expiry_remedy(start: &str) -> String {
+fn expiry_remedy(has_server: bool, start: &str) -> String {
+    // An agent beside a server needs no certificate to reach it, but that server refuses those of the others.
+    if has_server {
+        return "check this host's clock with `date -u`, because by that clock the cluster's certificates have \
+                expired. If it is wrong, run `sudo timedatectl set-ntp true`. Otherwise, check that the other servers \
+                run, and that this host can reach their port 7421"
+            .to_owned();
+    }
     format!(
         "check this host's clock. If it is right, the node's certificate has expired: create a token with `ctl token \
          create agent` on a server's host, and run `{start} --token-file FILE` here"
@@ -185,5 +197,6 @@ mod tests {
     fn only_a_host_with_a_server_is_told_that_it_may_have_been_removed() {
         assert!(reconnect_remedy(true, &command!("--dir w")).contains("`sudo wherry cluster leave --force --dir w`"));
         assert!(!reconnect_remedy(false, &CommandLine::default()).contains("removed"));
+        assert!(!expiry_remedy(true, "").contains("leave"), "a wrong clock is no reason to remove anything");
     }
 }

@@ -180,7 +180,7 @@ impl Group {
                 () if volume.is_reverted => &format!(
                     "{} older data than it had before; `{}` shows how to choose its data",
                     if volume.is_in_doubt { "may have" } else { "has" },
-                    command!("ctl why {}", volume.key.project)
+                    command!("ctl why project {}", volume.key.project)
                 ),
                 () if volume.is_new => "has not been created yet",
                 () if volume.locked_until.is_some() => "is being copied already",

@@ -7,8 +7,8 @@ use proto_model::wall_clock::{describe_difference, describe_jump};
 use super::{AT_ONCE, Condition, Conditions, Moment, Words};
 use orchestrator_engine::state::State;
 
-const SET_IT: &str = "run `date -u` on the hosts, and synchronise the clock that is wrong, for example with \
-    `sudo timedatectl set-ntp true`";
+const SET_IT: &str = "run `date -u` on all hosts, also on a server that led before, and synchronise the clock that is \
+    wrong, for example with `sudo timedatectl set-ntp true`. With the right time, this ends by itself within an hour";
 
 pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     let mut add = |key: String, kind, subject: String, summary: String, meaning: &str| {

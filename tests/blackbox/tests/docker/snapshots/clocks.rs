@@ -5,7 +5,7 @@ use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::dev::{project, service};
 use tests_blackbox::docker::engine_kind::Engines;
 use tests_blackbox::docker::host::Host;
-use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::docker::quorum::{self, eventually};
 
 use crate::copies::backups::{add_target, start_s3};
 
@@ -96,6 +96,21 @@ fn a_jump_is_named_and_deletes_no_token_and_no_snapshot() {
 }
 
 #[test]
+fn one_of_three_servers_that_jumps_a_year_ahead_is_named_here_and_there() {
+    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    let clocks = Vec::from_iter(cluster.hosts.iter_mut().map(Host::own_clock));
+    let cluster = quorum::start_servers(cluster);
+    let leader = quorum::leader(&cluster);
+    let (wrong, right) = ((leader + 1) % 3, &cluster.hosts[leader]);
+    clocks[wrong].set_offset(YEAR_S);
+    says(right, "ctl doctor 2>&1", &format!("the clock of h{wrong} is 365d ahead of the leader's"));
+    says(right, &format!("ctl why node h{wrong}"), "clock is 365d ahead");
+    says(&cluster.hosts[wrong], "wherry doctor --local --dir w", "check this host's clock");
+    clocks[wrong].set_offset(0);
+    quorum::until_whole(&cluster);
+}
+
+#[test]
 fn a_node_whose_clock_differs_is_named_and_stays_connected() {
     let mut cluster = Cluster::wired(2, Engines::Mixed);
     let clock = cluster.hosts[1].own_clock();
@@ -105,7 +120,7 @@ fn a_node_whose_clock_differs_is_named_and_stays_connected() {
     clock.set_offset(-DAY_S);
     cluster.power_on(1).expect(0);
     says(leader, "ctl get alerts", &format!("the clock of {name} is 1d behind the leader's"));
-    says(leader, "ctl doctor 2>&1", "behind the leader's");
+    says(leader, "ctl doctor 2>&1", "1d behind that of the leader (");
     clock.set_offset(0);
     says(leader, "ctl get events -o json", "clock-agrees");
     assert!(!leader.ok("ctl get events -o json").contains("clock-jumped"));
