@@ -91,9 +91,9 @@ pub enum RaftError {
     /// The server is not fenced, because it may have the only copy of those changes.
     #[error(
         "the leader lacks changes that this server has applied, as if servers were restored from a snapshot. To follow \
-         the leader, create a token with `ctl token create server`, then run `wherry cluster join SERVER \
-         --reset-server` with that token. To keep this server's state instead, stop the other servers, and run `wherry \
-         server recover` here"
+         the leader, remove this server with `ctl server remove`, create a token with `ctl token create server`, then \
+         run `wherry cluster join SERVER --reset-server` with that token. To keep this server's state instead, stop \
+         the other servers, and run `wherry server recover` here"
     )]
     OtherHistory,
     #[error("this server is shutting down")]

@@ -236,9 +236,9 @@ fn named(state: &State, text: &str) -> Result<ServerId, Status> {
     match found[..] {
         [id] => Ok(id),
         [] => Err(Status::not_found(format!("there is no server `{text}`; list the servers with `ctl get servers`"))),
-        _ => {
-            Err(Status::invalid_argument(format!("several servers are called `{text}`; specify the server by its ID")))
-        }
+        _ => Err(Status::invalid_argument(format!(
+            "several servers are called `{text}`; specify the server by its ID, which `ctl get servers` shows"
+        ))),
     }
 }
 

@@ -26,8 +26,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const HASHES_KEPT: usize = 16;
 /// In the data directory: why this server must not start.
 pub const FENCED: &str = "fenced";
-const REMEDY: &str = "To rejoin as a new server, create a token with `ctl token create server`, then run `wherry cluster join \
-     SERVER --reset-server` with that token";
+const REMEDY: &str = "To rejoin as a new server, remove this one with `ctl server remove`, create a token with `ctl token \
+     create server`, then run `wherry cluster join SERVER --reset-server` with that token";
 
 /// Why the server of this directory was fenced, if it was.
 pub fn fenced(data_dir: &Path) -> Option<String> {
@@ -121,7 +121,10 @@ impl Agreement {
             logs.into_iter().flatten().flatten().for_each(|log| reverts.hear(log));
             self.hashes().others.retain(|id, _| others.iter().any(|peer| peer.id == *id));
             if let Some(index) = self.hashes().outvoted_at(&metrics.voters) {
-                return format!("its state differs from the state on most servers after log entry {index}");
+                return format!(
+                    "its state differs from the state on most servers after log entry {index}, as happens if a host \
+                     is restored from a snapshot, or has faulty memory or disks"
+                );
             }
             let mismatches = self.hashes().mismatches();
             alarms.raise(raft, mismatches).await;

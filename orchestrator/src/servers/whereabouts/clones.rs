@@ -80,6 +80,7 @@ impl Clones {
         let problem = |seen: &Seen| {
             let (server, clone) = (state.server(seen.id)?, &seen.address);
             let (name, own) = (state.server_name(server), &server.info.peers);
+            let has_joined = state.servers().any(|other| other.info.id != seen.id && other.info.peers == *clone);
             let (level, message, remedy) = match seen.how {
                 Sighting::Running if seen.at.elapsed() < RUNS_FOR => (
                     Level::Error,
@@ -88,7 +89,7 @@ impl Clones {
                      --force`, which removes its containers and its cluster state, but keeps its volumes"
                         .to_owned(),
                 ),
-                Sighting::Refused | Sighting::Reported if seen.at.elapsed() < SHOWN_FOR => (
+                Sighting::Refused | Sighting::Reported if seen.at.elapsed() < SHOWN_FOR && !has_joined => (
                     Level::Warning,
                     format!(
                         "a clone of server {name} ({own}) was started at {clone} within the last hour, and was refused"

@@ -74,6 +74,7 @@ fn the_clone_of_a_server_is_refused_until_it_is_a_new_host() {
     eventually("there are four of each", || {
         ["servers", "nodes"].map(|kind| first.get(kind).iter().filter(|one| one["state"] == "ready").count()) == [4; 2]
     });
+    assert!(!ctl(first, "doctor").out.contains("--reset-server"), "it advises to reset the new server");
 }
 
 #[test]

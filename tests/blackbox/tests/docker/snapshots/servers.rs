@@ -122,6 +122,40 @@ fn on_a_single_host_the_newer_containers_are_the_proof() {
     host.ok("ctl cluster adopt --yes");
     host.apply(&app("shop"));
     assert!(host.running_containers().contains(before.trim()) && !is_alerted(&host));
+    let remedy = "`docker rm -f blog-app-1`";
+    eventually("the container that is left over is named", || host.ctl(&["doctor"]).out.contains(remedy));
+}
+
+#[test]
+fn a_server_whose_snapshot_is_from_before_the_others_joined_is_replaced_by_the_hints() {
+    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    cluster.hosts[0].cluster(&["init", "--name", "h0"]).expect(0);
+    let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
+    for at in [1, 2] {
+        quorum::join(&cluster, at, 0, &cluster.hosts[0].ok("ctl token create server"));
+    }
+    quorum::until_whole(&cluster);
+    cluster.hosts[0].apply(&on("h2", "blog", 1, ""));
+    let before = cluster.hosts[2].running_containers();
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.disconnect(0);
+    let (restored, other) = (&cluster.hosts[0], &cluster.hosts[1]);
+    cluster.power_on(0).expect(0);
+    restored.ok("ctl node label h0 forked=1");
+    cluster.reconnect(0);
+    eventually("it stops, and says what to do", || restored.ok("cat w/orchestrator.log").contains("--reset-server"));
+
+    restored.write("token", &other.ok("ctl token create server"));
+    restored.cluster(&["join", "10.88.0.2", "--token-file", "token", "--reset-server", "--name", "h0"]).expect(0);
+    eventually("the doctor's remedy removes the former server", || {
+        other.sh("$(ctl doctor | grep -oP 'ctl server remove \\w{8,}' | head -n 1)").exit == 0
+    });
+    // Its node may have seen revisions that the others lack.
+    if is_alerted(other) {
+        other.ok("ctl cluster adopt --yes");
+    }
+    quorum::until_whole(&cluster);
+    assert_eq!((cluster.hosts[2].running_containers(), version(other, "blog")), (before, "1".to_owned()));
 }
 
 /// The third server is off meanwhile. Its node is the witness, and its server stops with a hint that works.
