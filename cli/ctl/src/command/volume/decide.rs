@@ -67,6 +67,7 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
         ),
     };
     session.terminal.notes(outdated_note(&snapshot, typed, &volume.node).filter(|_| !args.empty));
+    session.terminal.notes(companions_note(&snapshot, typed, &volume.node).filter(|_| !args.empty));
     if !agrees(session, &args.choice, &effect)? {
         return Ok(Exit::Refused);
     }
@@ -74,6 +75,19 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
     session.terminal.line(&effect)?;
     warn_of_migrations(session, &client, &volume.project).await;
     Ok(Exit::Done)
+}
+
+/// The volumes of a service are from one moment, so the servers apply the choice of a reverted one to all of them.
+fn companions_note(snapshot: &v1::Snapshot, typed: &str, node: &str) -> Option<String> {
+    let is_reverted = |volume: &&v1::Volume| volume.node == node && volume.state() == Some(VolumeState::Reverted);
+    let copies = copies(snapshot, typed);
+    let chosen = copies.iter().copied().find(is_reverted)?;
+    let others = snapshot.volumes.iter().filter(is_reverted).filter(|other| {
+        other.docker_name != chosen.docker_name && other.services.iter().any(|user| chosen.services.contains(user))
+    });
+    let names = Vec::from_iter(others.map(proto::copies::title));
+    (!names.is_empty())
+        .then(|| format!("this also keeps the reverted data of {}, which the same services use", names.join(", ")))
 }
 
 /// A copy that a move or a restore has left behind looks complete, but it lacks what was written since.
