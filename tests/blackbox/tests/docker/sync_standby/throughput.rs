@@ -55,6 +55,8 @@ fn pgbench_runs_beside_a_pair_that_was_set_up_by_hand() {
     }
     until_in_sync(&cluster);
     for clients in [1, 8] {
+        // Whole pages are logged after a checkpoint, so neither may have a timed one while the other has none.
+        containers.iter().for_each(|container| drop(first.ok(&format!("docker exec {container} psql -c checkpoint"))));
         // In this order, neither gains from a machine that gets slower or faster.
         let turns = if is_short { vec![0, 1] } else { [0, 1, 1, 0].repeat(3) };
         let mut rates = [0.0; 2];
