@@ -191,3 +191,25 @@ pub(super) async fn grant(
     })?;
     Ok(Exit::Done)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_choice_of_a_reverted_volume_names_the_others_of_its_service() {
+        let volume = |name: &str, user: &str| v1::Volume {
+            project: "p".to_owned(),
+            name: name.to_owned(),
+            docker_name: format!("p_{name}"),
+            node: "n".to_owned(),
+            state: VolumeState::Reverted.to_string(),
+            services: vec![user.to_owned()],
+            ..Default::default()
+        };
+        let volumes = vec![volume("a", "p/db"), volume("b", "p/db"), volume("c", "p/web")];
+        let snapshot = v1::Snapshot { volumes, ..Default::default() };
+        assert!(companions_note(&snapshot, "p/a", "n").is_some_and(|note| note.contains("data of p/b, which")));
+        assert_eq!(companions_note(&snapshot, "p/c", "n"), None);
+    }
+}
