@@ -24,6 +24,8 @@ use std::sync::Arc;
 use crate::runtime::sealed::{SECRETS_DIR, SealedValues};
 use crate::secret_memory::{self, SecretMemory};
 
+/// In a task's directory.
+pub const DATABASE_SETTINGS: &str = "postgres";
 const RESOLV_CONF: &str = "resolv.conf";
 /// Sealed values that are fetched at once, so that their audit records share a write to the log.
 const FETCHED_AT_ONCE: usize = 16;
@@ -223,6 +225,11 @@ impl Files {
             }
         }
     }
+}
+
+/// Where `replication` keeps a task's settings, relative to the agent's directory.
+pub fn database_settings(task: TaskId) -> PathBuf {
+    Path::new("files").join(task.to_string()).join(DATABASE_SETTINGS)
 }
 
 /// Unmounts the tmpfs and removes all task files under `data_dir`.

@@ -63,7 +63,8 @@ pub type Running = BoxFuture<'static, Result<(), AgentError>>;
 /// Runs the agent until `stop`. Containers keep running afterwards.
 pub fn run(config: Config, stop: CancellationToken) -> Running {
     Box::pin(async move {
-        let runtime = Arc::new(DockerRuntime::with_policy(&config.docker, config.allow.clone(), config.deny.clone()));
+        let runtime = DockerRuntime::with_policy(&config.docker, config.allow.clone(), config.deny.clone());
+        let runtime = Arc::new(runtime.of_agent(&config.data_dir));
         kernel::check_host().map_err(AgentError::UnsupportedHost)?;
         run_with(config, runtime, Clock::real(), Mode::Host, stop).await
     })

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::files::Files;
+use crate::files::{DATABASE_SETTINGS, Files};
 
 /// It is on disk, so that a server starts after a reboot without a leader, and it is removed with its task.
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ pub struct SettingsDir(pub PathBuf);
 
 impl SettingsDir {
     pub fn of(files: &Files, task: TaskId) -> SettingsDir {
-        SettingsDir(files.task_dir(task).join("postgres"))
+        SettingsDir(files.task_dir(task).join(DATABASE_SETTINGS))
     }
 
     pub fn exists(&self) -> bool {

@@ -89,6 +89,7 @@ pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool
     let (replaced, tasks): (Vec<&Task>, Vec<&Task>) =
         tasks.into_iter().partition(|t| super::lost::is_replaced(state, t));
     let now = format!("{host} is {}{}; {}", summary.state, since(state, node, wall), held(&tasks, &replaced));
+    let is_ready = summary.state == NodeState::Ready;
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
         (Reachability::Down { .. }, _) => {
             let hint = super::lost_data::node_hint(state, id);
@@ -101,7 +102,7 @@ pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool
         (Reachability::Up, _) if node.is_shutting_down() => {
             (summary.reason, "tasks without data move to other nodes; the others wait until the node is back".into())
         }
-        (Reachability::Up, "") if let Some(ms) = state.clocks().differences.get(&id).filter(|_| !node.draining) => (
+        (Reachability::Up, "") if let Some(ms) = state.clocks().differences.get(&id).filter(|_| is_ready) => (
             format!("the node's clock is {} the leader's", describe_difference(*ms)),
             "run `date -u` on both hosts, and synchronise the clock that is wrong".into(),
         ),

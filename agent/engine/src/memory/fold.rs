@@ -69,9 +69,9 @@ impl TaskMemory {
             // Keep `die_event_pending`: this observation may predate the `die` event.
             Some(Container { id, state: ContainerState::Running { started_at, .. }, has_lost_settings, .. }) => {
                 self.seen_running(assignment, (id, *started_at), at_start, now, wall);
-                // Only a new start mounts the directory again.
+                // The agent's directory may also have a new path, which only a new container can mount.
                 if *has_lost_settings {
-                    self.unhealthy_stop_reason = Some(LOST_SETTINGS.to_owned());
+                    (self.unhealthy_stop_reason, self.recreate) = (Some(LOST_SETTINGS.to_owned()), true);
                 }
             }
             Some(Container { id, state: ContainerState::Exited(exit), .. }) => {

@@ -77,7 +77,7 @@ pub struct TaskMemory {
     pub post_start: post_start::PostStart,
     /// The container exited, and the restart policy does not restart it.
     pub finished: bool,
-    /// The container failed to start and must be recreated.
+    /// The container failed to start, or has lost its settings, and must be recreated.
     pub recreate: bool,
     /// The end of the current backoff.
     #[serde(skip)]

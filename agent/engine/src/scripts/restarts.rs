@@ -153,7 +153,7 @@ fn a_ledger_of_before_goes_on_from_what_was_told() {
 }
 
 #[test]
-fn a_database_that_has_lost_its_settings_is_restarted_whatever_its_policy() {
+fn a_database_that_has_lost_its_settings_is_recreated_whatever_its_policy() {
     let mut world = running();
     world.assign(Assignment { restart: RestartPolicy::No, ..made_for(&["t1", "web.1"]) });
     world.engine.get_mut("c1").unwrap().has_lost_settings = true;
@@ -165,5 +165,8 @@ fn a_database_that_has_lost_its_settings_is_restarted_whatever_its_policy() {
     world.turn();
     world.now = world.now.after_ms(60_000);
     world.turn();
-    assert!(matches!(world.memory.tasks[&task("t1")].busy, Some(Step::Start { .. })));
+    assert!(matches!(world.memory.tasks[&task("t1")].busy, Some(Step::Remove { .. })));
+    world.succeed(task("t1"));
+    world.turn();
+    assert!(matches!(world.memory.tasks[&task("t1")].busy, Some(Step::Prepare { .. })));
 }

@@ -17,6 +17,7 @@ use proto::label;
 use proto::needs::Grants;
 use proto::spec::{ContainerSpec, Logging};
 use std::collections::{BTreeSet, HashMap};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -222,7 +223,7 @@ impl DockerRuntime {
         let on_request = self.ended_on_request(&inspected, self.deadlines().look).await?;
         let seen = seen::container(&inspected)
             .map_err(|error| RuntimeError::Nonsense { call: INSPECT, cause: error.to_string() })?;
-        let (drift, has_lost_settings) = (self.drift(&inspected), has_lost_settings(&inspected));
+        let (drift, has_lost_settings) = (self.drift(&inspected), self.has_lost_settings(seen.task, &inspected));
         let container = Container { state: seen.state.ended(on_request), drift, has_lost_settings, ..seen };
         self.shared.last_seen.lock().insert(container.id.clone(), container.clone());
         Ok(container)
@@ -230,6 +231,16 @@ impl DockerRuntime {
 
     fn drift(&self, inspected: &Inspected) -> Option<&'static str> {
         seen::drift(inspected).filter(|_| !self.shared.created.lock().contains(&inspected.id))
+    }
+
+    fn has_lost_settings(&self, task: proto::id::TaskId, Inspected { id, state, mounts, .. }: &Inspected) -> bool {
+        let Some(agent_dir) = self.shared.agent_dir.get() else { return false };
+        let own = || crate::files::database_settings(task);
+        // The file may mount a directory of its own there.
+        let is_ours =
+            |mount: &seen::MountPoint| mount.destination == DIRECTORY && Path::new(&mount.source).ends_with(own());
+        mounts.iter().any(is_ours)
+            && super::process::has_other_directory(state.pid, id, DIRECTORY, &agent_dir.join(own()))
     }
 
     /// The container as it was last seen, if the kernel still has that process in it.
@@ -308,7 +319,7 @@ impl DockerRuntime {
         match self.look_at(&container.id, self.deadlines().look_within_list).await {
             Ok(inspected) => {
                 (container.volumes, container.drift) = (seen::volumes(&inspected), self.drift(&inspected));
-                container.has_lost_settings = has_lost_settings(&inspected);
+                container.has_lost_settings = self.has_lost_settings(container.task, &inspected);
                 container.state = match self.ended_on_request(&inspected, self.deadlines().look_within_list).await {
                     Ok(on_request) => seen::state(&inspected.state).ended(on_request),
                     Err(gone @ RuntimeError::Unreachable { .. }) => return Err(gone),
@@ -325,12 +336,6 @@ impl DockerRuntime {
         }
         Ok(Some(container))
     }
-}
-
-fn has_lost_settings(inspected: &Inspected) -> bool {
-    let Inspected { id, state, mounts, .. } = inspected;
-    let mount = mounts.iter().find(|mount| mount.kind == "bind" && mount.destination == DIRECTORY);
-    mount.is_some_and(|mount| super::process::has_other_directory(state.pid, id, DIRECTORY, &mount.source))
 }
 
 /// The label filter that selects this cluster's containers on this node.

@@ -97,6 +97,8 @@ struct Shared {
     allowed: BTreeSet<Permission>,
     /// Those that not even the cluster's admin can grant (`--deny`).
     denied: BTreeSet<Permission>,
+    /// The data directory of the agent whose containers these are.
+    agent_dir: std::sync::OnceLock<std::path::PathBuf>,
     /// The digests that are known to be in a registry.
     in_registry: Mutex<BTreeSet<String>>,
     /// The client, after API version negotiation. Cleared on disconnect, since Docker may come back upgraded.
@@ -143,6 +145,12 @@ impl DockerRuntime {
     }
 
     /// Like `new`, with custom timeouts.
+    /// Lets it notice containers that mount their settings from another directory than this agent's.
+    pub fn of_agent(self, data_dir: &std::path::Path) -> DockerRuntime {
+        self.shared.agent_dir.get_or_init(|| data_dir.to_owned());
+        self
+    }
+
     pub fn with_deadlines(endpoint: &str, deadlines: Deadlines) -> DockerRuntime {
         DockerRuntime::made(endpoint, deadlines, Default::default())
     }
@@ -154,6 +162,7 @@ impl DockerRuntime {
                 deadlines,
                 allowed,
                 denied,
+                agent_dir: Default::default(),
                 in_registry: Mutex::default(),
                 client: Mutex::new(None),
                 pulls: Semaphore::new(PULLS),

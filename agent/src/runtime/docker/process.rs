@@ -6,6 +6,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 /// Maximum number of processes examined per container.
 const LOOKED_AT: usize = 64;
@@ -55,10 +56,10 @@ pub fn signal_exec(pid: i64, container_id: &str, signal: Signal) {
 }
 
 /// Whether the container's `inside` is no longer the host's `source`. False if that cannot be seen, as in a sandbox.
-pub fn has_other_directory(pid: i64, container_id: &str, inside: &str, source: &str) -> bool {
-    let identify = |path: &str| fs::metadata(path).map(|found| (found.dev(), found.ino()));
+pub fn has_other_directory(pid: i64, container_id: &str, inside: &str, source: &Path) -> bool {
+    let identify = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
     let differs = |mounted| identify(source).map_or_else(|why| why.kind() == ErrorKind::NotFound, |it| it != mounted);
-    identify(&format!("/proc/{pid}/root{inside}")).is_ok_and(differs) && belongs_to(pid, container_id)
+    identify(format!("/proc/{pid}/root{inside}").as_ref()).is_ok_and(differs) && belongs_to(pid, container_id)
 }
 
 pub fn belongs_to(pid: i64, container_id: &str) -> bool {

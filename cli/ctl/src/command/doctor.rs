@@ -19,13 +19,13 @@ use crate::output::findings;
 use crate::output::json::{to_json, to_yaml};
 use crate::session::Session;
 
-/// The alerts that are findings too, each with its check, its level and its text. A clock that only differs is among
-/// the checks of its host.
+/// The alerts that are findings too, each with its check, its level and its text. A node whose clock is far off may
+/// not answer the checks of its host.
 const ALERTS: &[(AlertKind, &str, Level, AlertText)] = &[
     (AlertKind::NodeCloned, "clone", Level::Error, |alert| alert.cause.clone()),
     (AlertKind::StateWentBack, "restore", Level::Error, |alert| format!("{}: {}", alert.summary, alert.cause)),
     (AlertKind::ClockJumped, "clock", Level::Warning, |alert| alert.summary.clone()),
-    (AlertKind::ClockDiffers, "clock", Level::Warning, |alert| alert.summary.clone()),
+    (AlertKind::ClockDiffers, "node-clock", Level::Warning, |alert| alert.summary.clone()),
     (AlertKind::RestoreIncomplete, "restore", Level::Warning, |alert| {
         format!("since the cluster was restored, {}", alert.summary)
     }),
