@@ -116,7 +116,10 @@ fn one_network_cannot_use_up_the_rate_of_all() {
 fn listener(rate: RateLimit) -> (Listener, watch::Sender<Arc<Authority>>) {
     let authority = watch::Sender::new(Arc::new(authority(3)));
     let shared = Shared { authority: authority.subscribe(), rate: Arc::new(Mutex::new(rate)) };
-    (Listener::open(&Sockets::default(), (Ipv4Addr::LOCALHOST, 0).into(), &shared).unwrap(), authority)
+    // The kernel chooses a port that is free for TCP, and another test may have it for UDP.
+    let mut attempts = (0..20).map(|_| Listener::open(&Sockets::default(), (Ipv4Addr::LOCALHOST, 0).into(), &shared));
+    let opened = attempts.find(|opened| !opened.as_ref().is_err_and(|why| why.kind() == std::io::ErrorKind::AddrInUse));
+    (opened.unwrap().unwrap(), authority)
 }
 
 async fn is_answered(stream: &mut TcpStream) -> bool {
