@@ -23,9 +23,8 @@ use std::sync::Arc;
 
 use crate::runtime::sealed::{SECRETS_DIR, SealedValues};
 use crate::secret_memory::{self, SecretMemory};
+use crate::task_paths::FILES_DIR;
 
-/// In a task's directory.
-pub const DATABASE_SETTINGS: &str = "postgres";
 const RESOLV_CONF: &str = "resolv.conf";
 /// Sealed values that are fetched at once, so that their audit records share a write to the log.
 const FETCHED_AT_ONCE: usize = 16;
@@ -95,7 +94,7 @@ pub struct Files {
 impl Files {
     /// Creates the directories for configs and secrets under `data_dir`, and mounts a tmpfs on the latter.
     pub fn open(data_dir: &Path, source: Arc<dyn BlobSource>) -> Result<Files, FilesError> {
-        let (plain, secret) = (data_dir.join("files"), data_dir.join(SECRETS_DIR));
+        let (plain, secret) = (data_dir.join(FILES_DIR), data_dir.join(SECRETS_DIR));
         make_dir(&plain)?;
         make_dir(&secret)?;
         let no_tmpfs = secret_memory::mount(&secret).err().map(|e| e.to_string());
@@ -109,7 +108,7 @@ impl Files {
     #[cfg(test)]
     pub(crate) fn without_tmpfs(data_dir: &Path, why: Option<String>, source: Arc<dyn BlobSource>) -> Files {
         let secret = data_dir.join(SECRETS_DIR);
-        Files { plain: data_dir.join("files"), memory: SecretMemory::open(&secret), secret, no_tmpfs: why, source }
+        Files { plain: data_dir.join(FILES_DIR), memory: SecretMemory::open(&secret), secret, no_tmpfs: why, source }
     }
 
     /// Writes what is missing of a task's files.
@@ -227,14 +226,9 @@ impl Files {
     }
 }
 
-/// Where `replication` keeps a task's settings, relative to the agent's directory.
-pub fn database_settings(task: TaskId) -> PathBuf {
-    Path::new("files").join(task.to_string()).join(DATABASE_SETTINGS)
-}
-
 /// Unmounts the tmpfs and removes all task files under `data_dir`.
 pub fn teardown(data_dir: &Path) -> Result<(), FilesError> {
-    let (plain, secret) = (data_dir.join("files"), data_dir.join(SECRETS_DIR));
+    let (plain, secret) = (data_dir.join(FILES_DIR), data_dir.join(SECRETS_DIR));
     secret_memory::unmount(&secret).map_err(|cause| FilesError::Disk { path: secret.clone(), cause })?;
     for dir in [plain, secret] {
         match fs::remove_dir_all(&dir) {

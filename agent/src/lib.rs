@@ -45,6 +45,7 @@ pub mod session;
 pub mod shutdown;
 mod sources;
 pub mod streams;
+mod task_paths;
 pub mod view;
 pub mod watchdog;
 pub mod worker;

@@ -9,7 +9,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::files::{DATABASE_SETTINGS, Files};
+use crate::files::Files;
+use crate::task_paths::DATABASE_SETTINGS;
 
 /// It is on disk, so that a server starts after a reboot without a leader, and it is removed with its task.
 #[derive(Debug, Clone)]

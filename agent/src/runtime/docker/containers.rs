@@ -235,7 +235,7 @@ impl DockerRuntime {
 
     fn has_lost_settings(&self, task: proto::id::TaskId, Inspected { id, state, mounts, .. }: &Inspected) -> bool {
         let Some(agent_dir) = self.shared.agent_dir.get() else { return false };
-        let own = || crate::files::database_settings(task);
+        let own = || crate::task_paths::database_settings(task);
         // The file may mount a directory of its own there.
         let is_ours =
             |mount: &seen::MountPoint| mount.destination == DIRECTORY && Path::new(&mount.source).ends_with(own());
