@@ -278,21 +278,21 @@ fn a_test_replays_the_log_and_a_missing_part_is_refused() {
     assert_eq!(list(host)["items"][0]["name"], first);
 
     // Each round fills a window, so that each has a piece of its own.
-    let [missing, _] = [(); 2].map(|()| {
+    for _ in 0..2 {
         (0..4).for_each(|_| drop(database.sql("select txid_current(); select pg_switch_wal()")));
-        let moment = database.write();
+        database.write();
         host.ok("ctl backup test p");
-        moment
-    });
+    }
     let late = database.write();
     host.ok("ctl backup test p");
     let pieces =
         "restic snapshots --no-lock --json --tag wherry-wal | jq -r 'sort_by(.time)[] | [.id] + .tags | join(\" \")'";
     let pieces = host.ok(&format!("{RESTIC} {pieces}"));
     let tag = |piece: &str, name: &str| piece.split(' ').find_map(|tag| tag.strip_prefix(name)?.parse::<i64>().ok());
-    let is_after = |piece: &&str| tag(piece, "wal-until=") >= Some(missing.as_millisecond());
-    let windows = Vec::from_iter(pieces.lines().filter(is_after).map(|piece| tag(piece, "wal-from=")));
-    let window = *windows.iter().find(|from| **from != windows[0]).expect("a second window");
+    let mut windows = Vec::from_iter(pieces.lines().map(|piece| tag(piece, "wal-from=")));
+    windows.dedup();
+    // The next pass would ship the last window again, and the first one has `early`.
+    let [_, .., window, _] = windows[..] else { panic!("fewer than three windows: {pieces}") };
     let doomed = pieces.lines().filter(|piece| tag(piece, "wal-from=") == window).map(|piece| &piece[..64]);
     let doomed = Vec::from_iter(doomed).join(" ");
     eventually("the repository is not locked", || host.sh(&format!("{RESTIC} restic forget {doomed}")).exit == 0);
