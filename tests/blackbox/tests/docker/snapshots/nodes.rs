@@ -74,6 +74,7 @@ fn a_newer_standby_copy_is_kept_and_can_be_promoted() {
     until_says(first, "ctl get alerts -o json", "volume-reverted");
     until_says(first, "ctl events", "volume-reverted");
     until_says(first, "ctl doctor", "older data than it had before");
+    until_says(first, "ctl why p", "ctl volume promote");
     until_says(first, "ctl doctor", "`ctl why project p`");
     until_says(first, "ctl why project p", "ctl volume promote");
     let said = first.ok("ctl volume promote p/a --yes 2>&1");

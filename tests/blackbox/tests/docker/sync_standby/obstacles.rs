@@ -68,12 +68,15 @@ fn replace_settings_by_a_copy(cluster: &Cluster, at: usize, container: &str, dis
     host.end("agent", Signal::KILL);
     host.ok(&format!("cp -a {dir} {dir}.copy && {dispose} {dir} && mv {dir}.copy {dir}"));
     start_again(cluster, at);
-    eventually("it is restarted", || started() != before);
+    eventually("it is restarted", || ![before.trim(), ""].contains(&started().trim()));
     until_in_sync(cluster);
 }
 
 fn settings_that_were_replaced_by_a_copy_are_mounted_again(cluster: &Cluster) {
     replace_settings_by_a_copy(cluster, 1, &follower_on(&cluster.hosts[1]), "rm -r");
+    query(&cluster.switch, port_of(0), "select pg_terminate_backend(pid) from pg_stat_replication").expect("it ends");
+    query(&cluster.switch, port_of(0), "create table reconnected ()").expect("the commit is acknowledged");
+    until_in_sync(cluster);
     eventually("the cause is named", || cluster.hosts[0].ok("ctl events").contains("its settings were replaced"));
     replace_settings_by_a_copy(cluster, 0, "p-db-1", "mv -t .");
     eventually("it answers", || query(&cluster.switch, port_of(0), "select 1").is_ok());
