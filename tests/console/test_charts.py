@@ -10,9 +10,8 @@ from rest import request
 
 STEP_MS = 300_000
 STEPS = 14 * 24 * 12
-# It logs each failure, and exits when it is asked to.
-TILL = rf"""{WEB_SERVER}; echo '; echo ERROR the till is empty >/proc/1/fd/1' >>cgi-bin/fail
-printf '#!/bin/sh\nprintf "Status: 200 OK\r\n\r\n"; kill 1' >cgi-bin/exit; chmod +x cgi-bin/exit; {IDLE}"""
+# It logs each failure.
+TILL = f"{WEB_SERVER}; echo '; echo ERROR the till is empty >/proc/1/fd/1' >>cgi-bin/fail; {IDLE}"
 
 
 def till():
@@ -44,7 +43,8 @@ def test_a_failing_path_is_found_and_stays_with_its_project(cluster, ada):
         for wrong in "paths --since 15d", "paths --since 1h --until 2h", "nodes --sort errors":
             assert cluster.attempt(f"top {wrong}").returncode == 2
 
-        get("/cgi-bin/exit")
+        # A request cannot do this: if the container ends before it answers, the gateway repeats the request.
+        cluster.attempt("exec till/web -- sh -c 'kill 1'")
         until("the container restarts", lambda: "task-restarted" in cluster.ctl("events till"))
         ada.go("/projects/till/services/web")
         expect(ada.main).to_contain_text("1 release 1 restart")
