@@ -158,7 +158,7 @@ impl Copier {
             },
             keep => (keep, Vec::new()),
         };
-        let bases = wal::bases(&state, group);
+        let (bases, unconfirmed) = Box::pin(self.confirmed_bases(group, wal::bases(&state, group))).await;
         let upload = v1::ResticBackup {
             tags: [snapshot_tags::write(&state, Some(group), &copy), snapshot_tags::of_bases(&bases)].concat(),
             keep: keep.as_ref().ok().map(Into::into),
@@ -175,6 +175,7 @@ impl Copier {
             copy,
             [
                 Vec::from_iter(emptiness.into_iter().chain(ignored).chain(keep.err())),
+                unconfirmed,
                 captured.warnings,
                 uploaded.warnings,
             ]

@@ -69,7 +69,7 @@ impl Copier {
 
     /// For an operator, who should not have to wait for the next pass. A failure is only a warning.
     pub(super) async fn ship_now(&self, group: &Group, progress: &Progress) {
-        // A backup that follows must not be placed in a chain that has forked.
+        // If the chain has forked, a backup that follows should begin the next one.
         self.passes.forget_listings(group.node());
         for one in group.volumes().iter().map(Group::of_one) {
             let shipped = async {
@@ -186,6 +186,39 @@ impl Copier {
             spared.extend(backups.iter().map(|backup| &backup.id).filter(|id| needed.contains(id.as_str())).cloned());
         }
         Ok(spared)
+    }
+
+    /// Those of `bases` whose chain still ends where State says, and warnings about the others.
+    ///
+    /// A host that has resumed from a snapshot may not have made a pass since. The chain then goes on with the log of
+    /// another history, which must never be replayed over this backup. The caller has finished the capture.
+    pub(super) async fn confirmed_bases(
+        &self,
+        group: &Group,
+        mut bases: BTreeMap<String, v1::WalBase>,
+    ) -> (BTreeMap<String, v1::WalBase>, Vec<String>) {
+        let (mut confirmed, mut warnings) = (BTreeMap::new(), Vec::new());
+        for one in group.volumes().iter().map(Group::of_one) {
+            let Some((name, base)) = bases.remove_entry(&one.first().docker_name) else { continue };
+            // A pass may wait long for a follower. Its piece can only cost a base, and never confirms a wrong one.
+            let _turn = timeout(PASS_AWAITED, self.claims.claim(&turn_of(&one, WalWork::Ship))).await;
+            let state = self.state();
+            let Some(now) = one.in_state(&state) else { continue };
+            let Some(chain) = wal::chain(&state, now.first()).filter(|it| it.last.chain == base.chain) else {
+                continue;
+            };
+            self.passes.forget_listings(group.node());
+            let cause = match Box::pin(self.end_of(&chain.last, now.first())).await {
+                Ok(end) if end.digest == chain.last.end.digest => {
+                    confirmed.insert(name, base);
+                    continue;
+                }
+                Ok(_) => "the target has a later write-ahead log than the servers have recorded".to_owned(),
+                Err(status) => format!("the write-ahead log cannot be listed: {}", short(status.message())),
+            };
+            warnings.push(format!("a restore of {} to a time cannot start from this snapshot: {cause}", one.title()));
+        }
+        (confirmed, warnings)
     }
 
     pub(super) async fn note_bases(&self, group: &Group, bases: BTreeMap<String, v1::WalBase>) -> Result<(), Status> {

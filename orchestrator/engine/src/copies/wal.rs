@@ -116,8 +116,9 @@ pub(super) fn due(state: &State, volume: &Volume, now: Time) -> Vec<WalWork> {
 pub(super) fn needs_base(state: &State, volume: &Volume, now: Time) -> bool {
     let earlier_gaps = open_gap(state, volume, now).map_or(0, |gap| u64::from(gap.in_a_row.saturating_sub(1)));
     let has_waited = |taken| now.since_ms(taken) >= (earlier_gaps * BASE_DELAY_MS).min(GAP_SHOWN_MS);
-    chain(state, volume).is_some_and(|chain| !chain.has_base)
-        && volume.backups.last_good.as_ref().is_none_or(|copy| has_waited(copy.taken))
+    let Some(chain) = chain(state, volume).filter(|chain| !chain.has_base) else { return false };
+    // If the chain's end was in doubt at the last backup, it stays so until a pass succeeds.
+    volume.backups.last_good.as_ref().is_none_or(|copy| has_waited(copy.taken) && copy.taken <= chain.last.began)
 }
 
 /// The gap that is recent, or that no backup has closed yet.

@@ -339,19 +339,40 @@ fn a_server_that_goes_back_to_a_snapshot_keeps_the_times_in_between() {
     assert!(!database.host.ok("ctl backup list p").contains("the clock may have been wrong"));
 }
 
-#[test]
-fn a_server_that_resumes_with_its_old_time_ends_the_chain_within_a_minute() {
-    let database = Database::start(15, &[]);
-    let (host, repeated) = (&database.host, database.write());
-    // Such a server has not restarted. It only finds a piece from its future, with a log that it never wrote.
+/// A server that resumes with its memory has not restarted. It only finds a piece from its future, with a log that it
+/// never wrote.
+fn plant_piece_of_other_history(host: &Host) {
     host.ok(&format!(
         "{RESTIC} last=$(restic snapshots --no-lock --json --tag wherry-wal | jq -r 'max_by(.time) | [.id] + .tags | .[]')
         old=$(grep -P '^wal-(pass|until|mark)=' <<<$last | paste -sd ,)
         new=wal-pass={},wal-until={},$(grep -oP '^wal-mark=.*\\.' <<<$last)0
         timeout 60 sh -c \"until restic tag --remove $old --add $new ${{last:0:64}}; do sleep 1; done\"",
         1_u64 << 51,
-        repeated.as_millisecond() + 3_600_000
+        now().as_millisecond() + 3_600_000
     ));
+}
+
+#[test]
+fn a_backup_before_the_first_pass_of_a_resumed_server_is_no_base_for_the_other_history() {
+    let database = Database::start(15, &[]);
+    let host = &database.host;
+    let newest = format!("{RESTIC} restic snapshots --no-lock --json --tag wherry | jq -c 'max_by(.time).tags'");
+    let next_is_a_base = || host.ok(&format!("ctl backup run p >&2; {newest}")).contains("wal-base=");
+    // A stopped database has no passes, so the backup comes first.
+    host.ok("ctl backup run p; ctl stop p");
+    assert!(next_is_a_base());
+    plant_piece_of_other_history(host);
+    assert!(!next_is_a_base());
+    assert!(host.ok("ctl backup run p 2>&1 | tr -s '\\n ' ' '").contains("cannot start from this snapshot"));
+    host.ok("ctl start p");
+    eventually("a new chain has begun", next_is_a_base);
+}
+
+#[test]
+fn a_server_that_resumes_with_its_old_time_ends_the_chain() {
+    let database = Database::start(15, &[]);
+    let (host, repeated) = (&database.host, database.write());
+    plant_piece_of_other_history(host);
     until_says(host, "ctl get alerts -o json", "replaced or reverted");
     host.refuses(&format!("ctl backup restore p/data --at {repeated} --as copy"), "may have been wrong");
     host.ok("ctl backup run p");
