@@ -42,13 +42,14 @@ struct Listing {
 impl Passes {
     /// Passes are ordered by revisions, unless the servers have gone back and use those a second time.
     pub(super) fn next_number(&self, project: &ProjectName, revision: u64) -> u64 {
-        let number = self.raise(project, revision) + 1;
-        self.raise(project, number);
-        number
+        let mut numbers = self.numbers.lock();
+        let last = numbers.entry(project.clone()).or_default();
+        *last = revision.max(*last) + 1;
+        *last
     }
 
-    fn raise(&self, project: &ProjectName, number: u64) -> u64 {
-        *self.numbers.lock().entry(project.clone()).and_modify(|last| *last = number.max(*last)).or_insert(number)
+    fn raise(&self, project: &ProjectName, number: u64) {
+        self.numbers.lock().entry(project.clone()).and_modify(|last| *last = number.max(*last)).or_insert(number);
     }
 
     /// The node's next pass reads the repository anew.
