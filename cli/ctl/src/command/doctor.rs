@@ -158,9 +158,13 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     }
     let mut checks: BTreeMap<String, v1::HostCheck> =
         checks.into_iter().map(|check| (check.node.clone(), check)).collect();
+    let has_orphans = snapshot.nodes.iter().flat_map(|node| &node.conditions).any(|it| !it.strangers.is_empty());
+    // An older server never pauses.
+    let is_paused =
+        has_orphans && client.call_if_supported(v1::GetAdoptionRequest {}).await?.is_some_and(|it| it.paused);
     for node in &snapshot.nodes {
         let info = node.info.clone().unwrap_or_default();
-        let mut findings = of_node(node, &info.hostname);
+        let mut findings = of_node(node, &info.hostname, is_paused);
         if node.state() == Some(NodeState::Down) && address_problem(&snapshot.servers).is_some() {
             "first correct the server's address, as described above".clone_into(&mut findings[0].remedy);
         }
@@ -231,7 +235,7 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
 }
 
 /// From the node's state and conditions, which `ctl why` reads too. The text of a condition has its own remedy.
-fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
+fn of_node(node: &v1::Node, name: &str, is_paused: bool) -> Vec<Finding> {
     let why = format!("see `{}`", command!("ctl why node {}", name));
     let state = format!("the node is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
     let mut findings = vec![match node.state() {
@@ -249,7 +253,12 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
     let ports = conditions.forwards.into_iter().map(|forward| ("ports", Level::Error, forward.problem));
     let gateway = conditions.gateway_problem.lines().map(|line| ("gateway", Level::Warning, line.to_owned()));
     let orphans = conditions.strangers.iter().filter(|orphan| orphan.running).map(|orphan| {
-        let remedy = format!("unless you need it, run `{}` on that host", command!("docker rm -f {}", orphan.name));
+        let remedy = if is_paused {
+            "leave it running while the cluster is paused, because `ctl cluster adopt` may take it over".to_owned()
+        } else {
+            let (stop, remove) = (command!("docker stop {}", orphan.name), command!("docker rm {}", orphan.name));
+            format!("unless you need it, run `{stop}` and `{remove}` on that host")
+        };
         Finding::new("node", Level::Warning, format!("container {} runs, but belongs to no task", orphan.name))
             .remedy(remedy)
     });

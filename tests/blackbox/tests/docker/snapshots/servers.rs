@@ -119,11 +119,15 @@ fn on_a_single_host_the_newer_containers_are_the_proof() {
     host.put_back(&snapshot);
     host.power_on(&["init"]).expect(0);
     eventually("it is named", || is_alerted(&host));
+    let advice = || host.sh("ctl doctor -o json").out;
+    assert!(advice().contains("leave it running") && !advice().contains("docker rm"), "{}", advice());
     host.ok("ctl cluster adopt --yes");
     host.apply(&app("shop"));
     assert!(host.running_containers().contains(before.trim()) && !is_alerted(&host));
-    let remedy = "`docker rm -f blog-app-1`";
-    eventually("the container that is left over is named", || host.ctl(&["doctor"]).out.contains(remedy));
+    let remedy = "`docker stop blog-app-1` and `docker rm blog-app-1`";
+    eventually("the container that is left over is named", || advice().contains(remedy));
+    host.ok("docker stop blog-app-1; docker rm blog-app-1");
+    eventually("the hint works", || !advice().contains("belongs to no task"));
 }
 
 #[test]
