@@ -56,6 +56,12 @@ impl Supervisor {
         Ok(self)
     }
 
+    /// Such a data directory may also hold files that are not Wherry's, so ctl never removes it.
+    pub fn is_chosen_by_user(&self, dir: &Path) -> bool {
+        let is_chosen = |role| self.layout.data_dir(role) == dir && Layout::of_system().data_dir(role) != dir;
+        self.has_units && [Role::Server, Role::Agent].into_iter().any(is_chosen)
+    }
+
     /// Also if the server's unit has been given a data directory that ctl does not know.
     pub fn has_server(&self) -> bool {
         let unit = || self.has_units.then(|| systemd::state(Role::Server));

@@ -95,12 +95,15 @@ pub(super) fn check_root() -> Result<(), Failure> {
     checks::root("a host's agent", "run the command with sudo, or as root")
 }
 
-pub(super) async fn check(host: &Supervisor, args: &HostArgs) -> Result<(), Failure> {
+/// This host, if it can run an agent.
+pub(super) async fn checked_host(session: &Session, args: &HostArgs) -> Result<Supervisor, Failure> {
     check_root()?;
     checks::network()?;
+    let host = supervisor(session, args.dir.as_deref()).with_configured_dirs()?;
     let of_units =
-        saved_flags::earlier(host)?.filter(|_| host.has_units && !args.reset_flags).and_then(|flags| flags.docker);
-    checks::docker(args.docker.as_deref().or(of_units.as_deref()).unwrap_or(checks::DOCKER_DEFAULT)).await
+        saved_flags::earlier(&host)?.filter(|_| host.has_units && !args.reset_flags).and_then(|flags| flags.docker);
+    checks::docker(args.docker.as_deref().or(of_units.as_deref()).unwrap_or(checks::DOCKER_DEFAULT)).await?;
+    Ok(host)
 }
 
 /// Only on a new host: starting a member again must not wait for a package mirror.

@@ -22,7 +22,7 @@ use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit, Failure> {
     checks::root("leaving a cluster", "run the command with sudo, or as root")?;
-    let host = supervisor(session, args.dir.as_deref());
+    let host = supervisor(session, args.dir.as_deref()).with_configured_dirs()?;
     let layout = host.layout.clone();
     let (node, server) = (processes::id(&layout, Role::Agent), processes::id(&layout, Role::Server));
     if node.is_none() && server.is_none() {
@@ -75,6 +75,14 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     let of_server = server.iter().flat_map(|_| [layout.key.clone(), layout.server.clone()]);
     let of_units = units::WRITTEN.iter().filter(|_| host.has_units).map(Into::into);
     for path in of_units.chain(of_server).chain(node.iter().map(|_| layout.agent.clone())) {
+        if host.is_chosen_by_user(&path) {
+            session.terminal.notes([format!(
+                "{} still has the old cluster's data, and WHERRY_DATA_DIR no longer names it; empty the directory \
+                 before you use it for Wherry again",
+                path.display()
+            )]);
+            continue;
+        }
         let removed = if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) };
         if let Some(error) = removed.err().filter(|error| error.kind() != ErrorKind::NotFound) {
             return Err(Failure::refused(format!("cannot remove {}: {error}", path.display())));
@@ -100,6 +108,10 @@ pub(super) async fn drop_copied_node(session: &mut Session, host: &Supervisor) -
     let warning =
         removed.map_err(|error| Failure::refused(format!("cannot remove the copied containers: {error:#}")))?;
     session.terminal.notes(warning);
+    if host.is_chosen_by_user(&layout.agent) {
+        return Err(Failure::refused(format!("{} has the data of the original node", layout.agent.display()))
+            .hint("move everything out of that directory, and repeat this command"));
+    }
     std::fs::remove_dir_all(&layout.agent)
         .map_err(|error| Failure::refused(format!("cannot remove {}: {error}", layout.agent.display())))?;
     session.terminal.say("this host was a clone, and joins as a new node; the copied volumes stay in Docker");

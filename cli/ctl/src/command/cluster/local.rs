@@ -14,8 +14,8 @@ use proto::peer::{AGENTS_PORT, with_port};
 use proto::{command, v1};
 
 use super::host_programs::{
-    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, check, listen_address, local_ctl, prepare_backups,
-    save_flags, save_token, start, start_both, supervisor,
+    READY_WITHIN, ServerPlan, UnitChange, agent_flags, called, checked_host, listen_address, local_ctl,
+    prepare_backups, save_flags, save_token, start, start_both,
 };
 use super::restore;
 use crate::args::{ClusterInitArgs, ClusterJoinArgs, HostArgs};
@@ -39,8 +39,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
         return Err(Failure::usage("--from works only when you set up a remote host")
             .hint("specify the host: `ctl cluster init USER@HOST --from ...`"));
     }
-    let host = supervisor(session, args.host.dir.as_deref());
-    check(&host, &args.host).await?;
+    let host = checked_host(session, &args.host).await?;
     let layout = host.layout.clone();
     let listen = listen_address(&host, args.listen, None)?;
     if args.adopt && restore::lacks_server(&layout).await {
@@ -124,8 +123,7 @@ fn dir_flag(host: &HostArgs) -> CommandLine {
 }
 
 pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit, Failure> {
-    let host = supervisor(session, args.host.dir.as_deref());
-    check(&host, &args.host).await?;
+    let host = checked_host(session, &args.host).await?;
     let servers: Vec<String> = args.servers.iter().map(|server| with_port(server, AGENTS_PORT)).collect();
     let given = token_text::read_one_of(session, args.token_file.as_deref(), TokenKind::Agent, TokenKind::Server)?;
     let (given, token) = given.map(|given| (given.token, given.text)).unzip();

@@ -63,8 +63,7 @@ pub async fn recover(session: &mut Session, args: &ServerRecoverArgs) -> Result<
 async fn run(session: &mut Session, source: Source<'_>, args: &RecoveryArgs) -> Result<Exit, Failure> {
     let skips = matches!(source, Source::OwnLog { skip } if !skip.is_empty());
     let is_rehearsal = matches!(source, Source::Backup { is_rehearsal: true, .. });
-    let host = host_programs::supervisor(session, args.host.dir.as_deref());
-    host_programs::check(&host, &args.host).await?;
+    let host = host_programs::checked_host(session, &args.host).await?;
     let (layout, listen) = (host.layout.clone(), host_programs::listen_address(&host, args.listen, None)?);
     if is_rehearsal && agent_files::assignments(&layout).is_some() {
         return Err(Failure::refused("this host is a node of a cluster, which a rehearsal would take it from").hint(
@@ -218,9 +217,21 @@ pub(super) fn forget_certificate(layout: &Layout) -> Result<(), Failure> {
 /// Returns the hosts of the servers that a recovery has replaced.
 async fn prepare_server(session: &mut Session, host: &Supervisor, words: &[&OsStr]) -> Result<Vec<String>, Failure> {
     let layout = host.layout.clone();
+    // Everything in the server's directory is moved aside.
+    let (dir, is_chosen) = (layout.server.display(), host.is_chosen_by_user(&layout.server));
+    if let Some(inside) = [&layout.agent, &layout.key].into_iter().find(|path| path.starts_with(&layout.server)) {
+        return Err(Failure::refused(format!(
+            "cannot empty the server's directory {dir}: it has {}",
+            inside.display()
+        ))
+        .hint("give the server a directory of its own with WHERRY_DATA_DIR"));
+    }
     host.stop(Role::Server).await?;
     let said = processes::prepare_server(&layout, words)
         .map_err(|failure| failure.hint("no server is running on this host now; fix the error above, and try again"))?;
     session.terminal.notes(said.notes.lines());
+    session.terminal.notes(is_chosen.then(|| {
+        format!("if you had files of your own in {dir}, they are among the previous data; move them out first")
+    }));
     Ok(said.other_servers)
 }
