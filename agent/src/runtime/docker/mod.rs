@@ -144,13 +144,13 @@ impl DockerRuntime {
         DockerRuntime::made(endpoint, Deadlines::default(), [allowed, denied])
     }
 
-    /// Like `new`, with custom timeouts.
     /// Lets it notice containers that mount their settings from another directory than this agent's.
     pub fn of_agent(self, data_dir: &std::path::Path) -> DockerRuntime {
         self.shared.agent_dir.get_or_init(|| data_dir.to_owned());
         self
     }
 
+    /// Like `new`, with custom timeouts.
     pub fn with_deadlines(endpoint: &str, deadlines: Deadlines) -> DockerRuntime {
         DockerRuntime::made(endpoint, deadlines, Default::default())
     }
