@@ -40,7 +40,7 @@ pub async fn teardown_at(data_dir: &Path, docker: &str) -> Result<Option<String>
         let runtime = DockerRuntime::new(docker);
         stop_all(Arc::new(runtime.clone()), &set, true).await?;
         for task in set.tasks.values() {
-            Box::pin(crate::replication::start::clean_up(&runtime, task)).await;
+            Box::pin(crate::replication::start::clean_up(&runtime, data_dir, task)).await;
         }
         runtime.hold_volumes(&Identity::of(&set), &Default::default()).await?;
         // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.

@@ -13,6 +13,7 @@ use proto::assignment::{Assignment, AssignmentSet, Desired};
 use proto::id::{NodeId, TaskId};
 use proto::label;
 use proto::replication::{SyncDuty, SyncReport};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,16 +44,18 @@ impl Replication {
         let (mut keepers, mut duties) = (JoinSet::new(), BTreeMap::<TaskId, watch::Sender<Assignment>>::new());
         loop {
             let set = sets.borrow_and_update().clone();
-            let wanted = set.iter().flat_map(|set| &set.tasks).filter(|(_, task)| self.needs_keeper(task));
-            let wanted = BTreeMap::from_iter(wanted);
+            let tasks = set.iter().flat_map(|set| set.tasks.values());
+            let tasks = tasks.map(|task| with_label(task, &self.settings_dir(task)));
+            let wanted =
+                BTreeMap::from_iter(tasks.filter(|task| self.needs_keeper(task)).map(|task| (task.task, task)));
             duties.retain(|id, _| wanted.contains_key(id));
             for (id, task) in wanted {
-                let sender = duties.entry(*id).or_insert_with(|| {
-                    let (sender, receiver) = watch::channel(task.clone());
+                let sender = duties.entry(id).or_insert_with(|| {
+                    let (sender, receiver) = watch::channel(Assignment::clone(&task));
                     keepers.spawn(Box::pin(self.clone().keep(receiver)));
                     sender
                 });
-                agent_dataplane::publish::publish(sender, task.clone());
+                agent_dataplane::publish::publish(sender, task.into_owned());
             }
             while keepers.try_join_next().is_some() {}
             if sets.changed().await.is_err() {
@@ -105,6 +108,20 @@ fn is_follower(task: &Assignment) -> bool {
         || task.sync.as_ref().is_some_and(|duty| duty.role.is_follower())
 }
 
+/// The task with the label that names its database's volume, if its container was created with a duty.
+///
+/// The update that removes the keys makes a task without that label, which has a duty until the update is done. Its
+/// slots must be dropped afterwards.
+fn with_label<'a>(task: &'a Assignment, dir: &SettingsDir) -> Cow<'a, Assignment> {
+    let may_lack_it = !task.volumes.is_empty() && !task.container.labels.contains_key(label::POSTGRES);
+    let key = may_lack_it.then(|| key_of(task, &dir.volume()?)).flatten();
+    let mut task = Cow::Borrowed(task);
+    if let Some(key) = key {
+        Arc::make_mut(&mut task.to_mut().container).labels.insert(label::POSTGRES.to_owned(), key);
+    }
+    task
+}
+
 /// The key of the database's volume, and the duty. A task without one commits alone.
 fn duty_of(task: &Assignment) -> (String, SyncDuty) {
     let in_docker = |key: &String| Some(task.volumes.get(key)?.name_in_docker(&task.service.project, key));
@@ -112,6 +129,10 @@ fn duty_of(task: &Assignment) -> (String, SyncDuty) {
         volume: task.container.labels.get(label::POSTGRES).and_then(in_docker).unwrap_or_default(),
         ..SyncDuty::default()
     });
-    let key = task.volumes.keys().find(|key| in_docker(key).as_ref() == Some(&duty.volume));
-    (key.cloned().unwrap_or_default(), duty)
+    (key_of(task, &duty.volume).unwrap_or_default(), duty)
+}
+
+fn key_of(task: &Assignment, docker_name: &str) -> Option<String> {
+    let found = task.volumes.iter().find(|(key, it)| it.name_in_docker(&task.service.project, key) == docker_name);
+    found.map(|(key, _)| key.clone())
 }

@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 use crate::files::Files;
 use crate::task_paths::DATABASE_SETTINGS;
 
+/// Has the name in Docker of the database's volume.
+const VOLUME_FILE: &str = "volume";
+
 /// It is on disk, so that a server starts after a reboot without a leader, and it is removed with its task.
 #[derive(Debug, Clone)]
 pub struct SettingsDir(pub PathBuf);
@@ -39,6 +42,15 @@ impl SettingsDir {
             return Ok(false);
         }
         dir.write_as(FILE, settings.text.as_bytes(), dir.owner()?, 0o644).map(|()| true)
+    }
+
+    pub fn write_volume(&self, name: &str) -> io::Result<()> {
+        let dir = Dir::open(&self.0)?;
+        dir.write_as(VOLUME_FILE, name.as_bytes(), dir.owner()?, 0o644)
+    }
+
+    pub fn volume(&self) -> Option<String> {
+        String::from_utf8(Dir::open(&self.0).and_then(|dir| dir.read(VOLUME_FILE)).ok()?).ok()
     }
 
     pub fn has_password(&self) -> bool {

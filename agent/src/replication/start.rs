@@ -5,7 +5,7 @@
 use agent_postgres::settings::{Circumstances, DIRECTORY, settings};
 use agent_postgres::{commits_wait, data_dir, data_dirs};
 use proto::assignment::Assignment;
-use proto::id::NodeId;
+use proto::id::{NodeId, TaskId};
 use proto::label;
 use proto::replication::{SyncDuty, SyncRole};
 use std::collections::BTreeMap;
@@ -15,10 +15,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::settings_dir::{SettingsDir, blocking, free_bytes, is_released};
-use super::{duty_of, is_follower};
+use super::{duty_of, is_follower, with_label};
 use crate::copies::FollowerCopy;
 use crate::files::Files;
 use crate::runtime::ContainerRuntime;
+use crate::task_paths::database_settings;
 
 #[derive(Debug, Clone)]
 pub struct Starts {
@@ -31,7 +32,7 @@ impl Starts {
     /// The directories that the container needs, by their paths in it.
     pub async fn mounts(&self, node: NodeId, task: &Assignment) -> Result<BTreeMap<String, PathBuf>, String> {
         let Some(duty) = self.duty(task)? else { return Ok(BTreeMap::new()) };
-        let dir = self.settings_dir(task)?;
+        let dir = self.settings_dir(task, duty).await?;
         let mut mounts = BTreeMap::from([(DIRECTORY.to_owned(), dir.0)]);
         if duty.role.is_follower() {
             mounts.insert(duty.target.clone(), self.copy(node, duty).await?.dir);
@@ -42,7 +43,7 @@ impl Starts {
     /// What it returns must be kept until the container has started.
     pub async fn prepare(&self, node: NodeId, task: &Assignment) -> Result<Option<File>, String> {
         let Some((duty, access)) = self.duty(task)?.zip(self.runtime.access()) else { return Ok(None) };
-        let dir = self.settings_dir(task)?;
+        let dir = self.settings_dir(task, duty).await?;
         if !duty.role.is_follower() {
             let volume = access.plain_volume_dir(&duty.volume).await.map_err(|error| error.to_string())?;
             let (duty, is_released) = (duty.clone(), is_released(&self.data_dir, duty));
@@ -77,10 +78,14 @@ impl Starts {
         }
     }
 
-    fn settings_dir(&self, task: &Assignment) -> Result<SettingsDir, String> {
+    async fn settings_dir(&self, task: &Assignment, duty: &SyncDuty) -> Result<SettingsDir, String> {
         let dir = SettingsDir::of(&self.files, task.task);
         dir.create().map_err(|error| format!("cannot create {}: {error}", dir.0.display()))?;
-        Ok(dir)
+        if duty.role.is_follower() || dir.volume().as_ref() == Some(&duty.volume) {
+            return Ok(dir);
+        }
+        let name = duty.volume.clone();
+        blocking(move || dir.write_volume(&name).map(|()| dir)).await
     }
 
     async fn copy(&self, node: NodeId, duty: &SyncDuty) -> Result<FollowerCopy, String> {
@@ -89,10 +94,23 @@ impl Starts {
 }
 
 /// For a container that has stopped. Whatever uses its volume next may not bound our slots.
-pub async fn clean_up(runtime: &dyn ContainerRuntime, task: &Assignment) {
+pub async fn clean_up(runtime: &dyn ContainerRuntime, agent_dir: &Path, task: &Assignment) {
+    let task = &with_label(task, &SettingsDir(agent_dir.join(database_settings(task.task))));
     let had_duty = task.sync.is_some() || task.container.labels.contains_key(label::POSTGRES);
-    let Some(access) = runtime.access().filter(|_| had_duty && !is_follower(task)) else { return };
-    let name = duty_of(task).1.volume;
+    if had_duty && !is_follower(task) {
+        park_slots(runtime, duty_of(task).1.volume).await;
+    }
+}
+
+/// Like `clean_up`, for a container whose task this node no longer has.
+pub async fn clean_up_orphan(runtime: &dyn ContainerRuntime, agent_dir: &Path, task: TaskId) {
+    if let Some(name) = SettingsDir(agent_dir.join(database_settings(task))).volume() {
+        park_slots(runtime, name).await;
+    }
+}
+
+async fn park_slots(runtime: &dyn ContainerRuntime, name: String) {
+    let Some(access) = runtime.access() else { return };
     let parked = async {
         let Some(volume) = access.plain_volume_dir(&name).await.map_err(|error| error.to_string())? else {
             return Ok(());

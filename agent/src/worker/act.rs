@@ -112,7 +112,7 @@ impl Worker {
         let held = self.protect_volumes_before(set, &step);
         tokio::spawn(async move {
             held.await;
-            let (done, seen) = runner.clean_up_orphan(&step).await;
+            let (done, seen) = runner.clean_up_orphan(task, &step).await;
             let _ = events.send(Event::OrphanCleanedUp { container, task, done, seen });
         });
     }

@@ -6,6 +6,7 @@ use crate::engine::data;
 use crate::runtime::Scope;
 use proto::assignment::{Assignment, NodeNetwork};
 use proto::compat::causes::{DATA_BLOCKED, NO_MOUNT_SOURCE};
+use proto::id::TaskId;
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
 use std::path::Path;
@@ -27,7 +28,7 @@ use crate::files::{Files, TaskFiles};
 use crate::history::NodeHistory;
 use crate::hooks;
 use crate::images::garbage_collection::OwnImages;
-use crate::replication::start::{Starts, clean_up};
+use crate::replication::start::{Starts, clean_up, clean_up_orphan};
 use crate::runtime::{ContainerRuntime, CreateRequest, Created, Identity, ImageInfo, RuntimeError};
 
 /// The result of inspecting a container.
@@ -127,7 +128,7 @@ impl StepRunner {
             }
             Step::Remove { container } => {
                 self.history.save_log(&*self.runtime, container, &context.assignment).await;
-                Box::pin(clean_up(&*self.runtime, &context.assignment)).await;
+                Box::pin(clean_up(&*self.runtime, &self.databases.data_dir, &context.assignment)).await;
                 self.remove(container).await
             }
             Step::ReadImage => self.read_image(context).await,
@@ -141,10 +142,13 @@ impl StepRunner {
     }
 
     /// Stops or removes a container outside a task's normal steps. Returns whether that succeeded.
-    pub async fn clean_up_orphan(&self, step: &Step) -> (bool, ContainerLook) {
+    pub async fn clean_up_orphan(&self, task: TaskId, step: &Step) -> (bool, ContainerLook) {
         let ended = match step {
             Step::Stop { container, grace_ms } => self.stop(container, *grace_ms).await,
-            Step::Remove { container } => self.remove(container).await,
+            Step::Remove { container } => {
+                Box::pin(clean_up_orphan(&*self.runtime, &self.databases.data_dir, task)).await;
+                self.remove(container).await
+            }
             Step::Fetch
             | Step::Prepare { .. }
             | Step::Start { .. }

@@ -256,6 +256,15 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
 }
 
 #[test]
+fn removing_all_settings_leaves_no_slot() {
+    let database = Database::start(15, &[]);
+    let settings = format!("{{x-wherry: {{max_pause: 10s, backup: {{schedule: '{NEVER}', to: far, wal: 1h, }}}}}}");
+    apply_with(&database.host, 15, &[(&settings, "{}")], NEVER, "");
+    assert!(!database.host.ok("cat compose.yaml").contains("x-wherry"));
+    eventually("the slot is dropped", || database.sql("select slot_name from pg_replication_slots").is_empty());
+}
+
+#[test]
 fn a_test_replays_the_log_and_a_missing_part_is_refused() {
     let database = Database::start(15, &[]);
     let host = &database.host;

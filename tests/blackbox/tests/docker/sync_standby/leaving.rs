@@ -116,12 +116,17 @@ fn data_that_leaves_the_pair_commits_by_itself_and_the_password_stays() {
 
     let _writer = write_through(&cluster, &commits, 0);
     let has_no_follower = || cluster.hosts[1].ok("docker ps -q -f name=p-db-follower").is_empty();
-    apply(first, &manifest(15, ""));
-    assert_commits_alone(first, "p-db-1");
-    tests_blackbox::docker::until_true("the follower is gone", has_no_follower);
+    // Without any `x-wherry`, the old settings hold until the update is done, and so reach the new container.
+    let without_any = manifest(15, "").replace("{x-wherry: {max_pause: 5s, }}", "{}");
+    assert!(!without_any.contains("x-wherry"));
+    for without_key in [manifest(15, ""), without_any] {
+        apply(first, &without_key);
+        assert_commits_alone(first, "p-db-1");
+        tests_blackbox::docker::until_true("the follower is gone", has_no_follower);
+        apply(first, &manifest(15, SYNC));
+        until_in_sync(&cluster);
+    }
 
-    apply(first, &manifest(15, SYNC));
-    until_in_sync(&cluster);
     first.ok("ctl hand-back p --yes");
     assert_commits_alone(first, "p-db-1");
     tests_blackbox::docker::until_true("the follower is gone", has_no_follower);
