@@ -85,7 +85,7 @@ impl Settings {
                         `pg_default`, and drop it");
         } else if slot != "t" {
             return Err("the database is not ready yet, because it has no replication slot for its log; if this \
-                        lasts, check that `max_replication_slots` leaves one free");
+                        lasts, check that PGDATA is in the volume, and that `max_replication_slots` leaves one free");
         }
         Ok(Settings {
             // PostgreSQL shows the unsigned number as a signed one.
