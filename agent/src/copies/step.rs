@@ -2,6 +2,7 @@
 //!
 //! A step is never dropped half-way. It watches `cancel`, and returns when its threads and processes have ended.
 
+use proto::assignment::AssignmentSet;
 use proto::streams::{Input, Output};
 use proto::v1;
 use std::io;
@@ -33,6 +34,8 @@ pub enum CopyError {
 pub struct StepContext {
     pub runtime: Arc<dyn ContainerRuntime>,
     pub identity: Identity,
+    /// As they were when the step began.
+    pub assignments: Arc<AssignmentSet>,
     /// The node's address on its bridge, which other nodes reach through the tunnels.
     pub gateway: Ipv4Addr,
     pub data_dir: PathBuf,

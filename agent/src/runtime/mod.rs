@@ -166,6 +166,8 @@ pub struct ImageInfo {
     pub names: Vec<String>,
     /// Registry digests, as `NAME@sha256:...`.
     pub digests: Vec<String>,
+    /// The digests of its uncompressed layers, which are the same in both image stores.
+    pub layers: Vec<String>,
     /// When it was built.
     pub created: Option<Wall>,
     /// The engine runs it, but does not tell its configuration: the containerd store lacks one of its compressed layers.

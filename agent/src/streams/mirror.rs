@@ -54,6 +54,7 @@ impl Streams {
             runtime: Arc::clone(&self.runtime),
             identity: Identity::of(&set),
             gateway: set.network.gateway,
+            assignments: set,
             data_dir: self.data_dir.clone(),
             views: self.views.clone(),
             cancel: outputs.close.child_token(),

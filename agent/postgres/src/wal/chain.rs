@@ -1,5 +1,6 @@
 //! Decides whether a log continues what was saved, and whether saved pieces form a chain.
 
+use proto_model::artifact;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::ControlFlow;
@@ -29,8 +30,13 @@ pub struct Manifest {
     /// The data directory, relative to the volume.
     pub data_dir: String,
     pub image_id: String,
-    /// The image's digests in registries, and then its tags.
+    /// The image's digests in registries, and then its tags, unless it was built or uploaded.
     pub image_names: Vec<String>,
+    /// Its name in the Compose file. Anybody's image may have that name, so `image_layers` must match too.
+    #[serde(default)]
+    pub image_as_written: String,
+    #[serde(default)]
+    pub image_layers: Vec<String>,
     /// The container's runtime, unless that is the ordinary one.
     pub runtime: Option<String>,
     pub prepared_transactions: u32,
@@ -51,7 +57,8 @@ impl Manifest {
         let mut sources = Vec::from_iter((!self.image_id.is_empty()).then_some(ImageSource::Local(&self.image_id)));
         for names in [digests, tags] {
             sources.extend(names.iter().copied().map(ImageSource::Local));
-            sources.extend(names.into_iter().map(ImageSource::Registry));
+            let can_be_pulled = |name: &&str| name.split('/').next() != Some(artifact::REGISTRY);
+            sources.extend(names.into_iter().filter(can_be_pulled).map(ImageSource::Registry));
         }
         sources
     }

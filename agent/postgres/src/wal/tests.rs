@@ -35,6 +35,8 @@ fn manifest(timeline: u32, from: u64, end: u64) -> Manifest {
         data_dir: "18/docker".to_owned(),
         image_id: String::new(),
         image_names: Vec::new(),
+        image_as_written: String::new(),
+        image_layers: Vec::new(),
         runtime: None,
         prepared_transactions: 0,
         tracks_commit_times: false,

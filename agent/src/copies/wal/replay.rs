@@ -90,7 +90,7 @@ async fn download(restic: &Restic, pieces: &[String], incoming: &Path, log: &Pat
 
 /// Prefers the image that wrote the log. PostgreSQL refuses the data if another one has another major version.
 async fn image_for(context: &StepContext, last: &Manifest, task: TaskId) -> Result<String> {
-    let (runtime, mut failure) = (&context.runtime, problem("it has no name"));
+    let (runtime, mut failure) = (&context.runtime, problem("it is in no registry"));
     for source in last.image_sources() {
         match source {
             ImageSource::Local(reference) => {
@@ -106,14 +106,16 @@ async fn image_for(context: &StepContext, last: &Manifest, task: TaskId) -> Resu
             }
         }
     }
+    let name = &last.image_as_written;
     let present = match hooks::container_of(context, task) {
         Ok(container) => runtime.image_of(&container).await?,
-        Err(_) => None,
+        Err(_) if name.is_empty() || last.image_layers.is_empty() => None,
+        Err(_) => runtime.image(name).await?.filter(|image| image.layers == last.image_layers),
     };
     present.map(|image| image.id).ok_or_else(|| {
         problem(format!(
-            "this node lacks the database's image, and cannot pull it ({failure}); pull or load the image on the \
-             node, or start the service there, and try again"
+            "this node lacks the database's image `{name}`, and cannot pull it ({failure}); pull or load that \
+             very image on the node under that name, or start the service there, and try again"
         ))
     })
 }

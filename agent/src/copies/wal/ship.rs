@@ -26,6 +26,7 @@ struct Database {
     end: End,
     uptime: Uptime,
     image: ImageInfo,
+    image_as_written: String,
     runtime: Option<String>,
 }
 
@@ -52,7 +53,7 @@ pub async fn run(
     let volume = context.access()?.plain_volume_dir(&order.volume).await?.ok_or_else(|| {
         problem(format!("Docker volume `{}` does not exist on this node as a plain local volume", order.volume))
     })?;
-    let database = unless_cancelled(&context.cancel, Box::pin(ask(context, &container))).await??;
+    let database = unless_cancelled(&context.cancel, Box::pin(ask(context, &container, TaskId(order.task)))).await??;
     let (scratch, given_tags, series) = (storage.temporary().await?, order.tags.clone(), order.series.clone());
     let dir = scratch.dir.clone();
     let Collected { log, manifest, tags, shipped, broken } =
@@ -76,8 +77,14 @@ pub async fn run(
     Ok(shipped)
 }
 
-async fn ask(context: &StepContext, container: &str) -> Result<Database> {
-    let image = context.runtime.image_of(container).await?.unwrap_or_default();
+async fn ask(context: &StepContext, container: &str, task: TaskId) -> Result<Database> {
+    let spec = context.assignments.tasks.get(&task).map(|task| &task.container);
+    let image_as_written = spec.map(|spec| spec.image.clone()).unwrap_or_default();
+    let mut image = context.runtime.image_of(container).await?.unwrap_or_default();
+    // Under the tags of an image that was built or uploaded, a registry may have a stranger's.
+    if spec.is_none_or(|spec| !spec.image_id.is_empty()) {
+        image.names.clear();
+    }
     let runtime = context.access()?.special_runtime(container).await?;
     let mut psql = Psql::open(context.access()?, container).await.map_err(problem)?;
     let settings = Settings::parse(&psql.rows(&status::settings_query()).await.map_err(problem)?).map_err(problem)?;
@@ -86,13 +93,13 @@ async fn ask(context: &StepContext, container: &str) -> Result<Database> {
     let uptime = Uptime { boot, seconds: u64::try_from(rustix::system::sysinfo().uptime).unwrap_or_default() };
     let commit = psql.rows_within(status::COMMIT_QUERY, COMMIT_WITHIN).await.map_err(problem)?;
     let end = End::parse(&[time, commit].concat()).map_err(problem)?;
-    Ok(Database { settings, end, uptime, image, runtime })
+    Ok(Database { settings, end, uptime, image, image_as_written, runtime })
 }
 
 /// Writes the piece into `dir`. Blocks.
 fn collect(
     volume: &Path,
-    Database { settings, end, uptime, image, runtime }: Database,
+    Database { settings, end, uptime, image, image_as_written, runtime }: Database,
     order: WalShip,
     dir: &Path,
 ) -> io::Result<Collected> {
@@ -107,6 +114,8 @@ fn collect(
         data_dir: log.data_dir.clone(),
         image_id: image.id,
         image_names: [image.digests, image.names].concat(),
+        image_as_written,
+        image_layers: image.layers,
         runtime,
         prepared_transactions: settings.prepared_transactions,
         tracks_commit_times: settings.tracks_commit_times,

@@ -40,6 +40,7 @@ pub fn info(inspected: ImageInspect) -> ImageInfo {
         id: inspected.id.unwrap_or_default(),
         names: inspected.repo_tags.unwrap_or_default(),
         digests: inspected.repo_digests.unwrap_or_default(),
+        layers: inspected.root_fs.and_then(|root| root.layers).unwrap_or_default(),
         created: inspected.created.as_deref().and_then(timestamp::parse),
         health: config.healthcheck.as_ref().and_then(|h| health(h, config.shell.as_deref())),
         exposed: ports(config.exposed_ports.as_deref().unwrap_or_default()),

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use jiff::Timestamp;
 use serde_json::Value;
 use tests_blackbox::docker::commits::{Commits, READ_ALL};
-use tests_blackbox::docker::engine_kind::Engines;
+use tests_blackbox::docker::engine_kind::{EngineKind, Engines};
 use tests_blackbox::docker::host::Host;
 use tests_blackbox::docker::netns::Netns;
 use tests_blackbox::docker::quorum::eventually;
@@ -262,6 +262,36 @@ fn removing_all_settings_leaves_no_slot() {
     apply_with(&database.host, 15, &[(&settings, "{}")], NEVER, "");
     assert!(!database.host.ok("cat compose.yaml").contains("x-wherry"));
     eventually("the slot is dropped", || database.sql("select slot_name from pg_replication_slots").is_empty());
+}
+
+#[test]
+fn a_new_cluster_replays_with_an_image_that_was_loaded_under_its_name_in_the_file() {
+    let (image, name) = (postgres::image(15), "own-postgres:1");
+    let old = with_local_target(EngineKind::Classic, |host| prepare(host, 15));
+    old.ok(&format!("docker tag {image} {name}"));
+    apply_with(&old, 15, &[(&image, name)], NEVER, "");
+    // A host that was sent the image has it under none of the laptop's names.
+    old.ok(&format!("docker tag {name} wherry.invalid/p:1; docker rmi {name} {image}"));
+    let (net, to) = client(&old);
+    let database = Database { commits: Commits::create(&net, to), host: old, major: 15 };
+    database.host.ok("ctl backup run p");
+    let moment = database.write();
+    database.host.ok("ctl backup run p");
+    database.host.end("agent", rustix::process::Signal::KILL);
+
+    // There, the image has another id, and at first a stranger's image has its name.
+    let mut new = Host::bare(EngineKind::Containerd);
+    new.allow = "host-paths";
+    prepare(&mut new, 15);
+    new.init();
+    new.write("repository.tar.b64", &database.host.ok("tar c password repository | base64"));
+    new.ok("base64 -d repository.tar.b64 | tar x; ctl backup target add far $PWD/repository --password-file password");
+    let restore = format!("ctl backup restore p/data --at {moment}");
+    new.ok(&format!("tar c password | docker import - {name}"));
+    new.refuses(&restore, &format!("`{name}`"));
+    new.ok(&format!("docker tag {image} {name}; {restore}"));
+    let restored = Database { host: new, ..database };
+    restored.commits.assert_as_of(moment.into(), &restored.rows_in("p_data"));
 }
 
 #[test]
