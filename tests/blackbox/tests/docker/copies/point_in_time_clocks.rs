@@ -5,13 +5,15 @@ use jiff::{SignedDuration, Timestamp};
 use super::point_in_time::Database;
 use crate::data::setup::until_says;
 
-/// Its processes read their clock's offset from a file.
+/// Its processes read their clock's offset from a file. Autovacuum is off, because libfaketime misses its workers,
+/// which the server forks in a signal handler. Their commits would look like a clock that was set back.
 fn start() -> Database {
     let arch = std::env::consts::ARCH;
     let mount = format!("user: postgres\n    volumes: ['/usr/lib/{arch}-linux-gnu/faketime:/faketime:ro', '");
     let variables = "{LD_PRELOAD: /faketime/libfaketime.so.1, FAKETIME_NO_CACHE: 1, FAKETIME_DISABLE_SHM: 1, \
                      FAKETIME_DONT_FAKE_MONOTONIC: 1, POSTGRES_PASSWORD";
-    Database::start(15, &[("volumes: ['", &mount), ("{POSTGRES_PASSWORD", variables)])
+    let command = ("healthcheck:", "command: -c autovacuum=off\n    healthcheck:");
+    Database::start(15, &[command, ("volumes: ['", &mount), ("{POSTGRES_PASSWORD", variables)])
 }
 
 fn set_clock(database: &Database, offset: &str) {
