@@ -77,8 +77,8 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     for path in of_units.chain(of_server).chain(node.iter().map(|_| layout.agent.clone())) {
         if host.is_chosen_by_user(&path) {
             session.terminal.notes([format!(
-                "{} still has the old cluster's data, and WHERRY_DATA_DIR no longer names it; empty the directory \
-                 before you use it for Wherry again",
+                "{} still has the old cluster's data, and WHERRY_DATA_DIR no longer names it; move Wherry's files \
+                 out of it before you use it for Wherry again",
                 path.display()
             )]);
             continue;
