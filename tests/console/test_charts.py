@@ -43,7 +43,7 @@ def test_a_failing_path_is_found_and_stays_with_its_project(cluster, ada):
         for wrong in "paths --since 15d", "paths --since 1h --until 2h", "nodes --sort errors":
             assert cluster.attempt(f"top {wrong}").returncode == 2
 
-        # A request cannot do this: if the container ends before it answers, the gateway repeats the request.
+        # A request cannot do this: if the container exits before it answers, the gateway repeats the request.
         cluster.attempt("exec till/web -- sh -c 'kill 1'")
         until("the container restarts", lambda: "task-restarted" in cluster.ctl("events till"))
         ada.go("/projects/till/services/web")

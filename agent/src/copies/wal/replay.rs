@@ -114,8 +114,8 @@ async fn image_for(context: &StepContext, last: &Manifest, task: TaskId) -> Resu
     };
     present.map(|image| image.id).ok_or_else(|| {
         problem(format!(
-            "this node lacks the database's image `{name}`, and cannot pull it ({failure}); pull or load that \
-             very image on the node under that name, or start the service there, and try again"
+            "this node lacks the database's image `{name}`, and cannot pull it ({failure}); pull or load the \
+             same image on the node under that name, or start the service there, and try again"
         ))
     })
 }

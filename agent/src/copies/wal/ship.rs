@@ -81,7 +81,7 @@ async fn ask(context: &StepContext, container: &str, task: TaskId) -> Result<Dat
     let spec = context.assignments.tasks.get(&task).map(|task| &task.container);
     let image_as_written = spec.map(|spec| spec.image.clone()).unwrap_or_default();
     let mut image = context.runtime.image_of(container).await?.unwrap_or_default();
-    // Under the tags of an image that was built or uploaded, a registry may have a stranger's.
+    // A registry may have an unrelated image under the tag of one that was built or uploaded.
     if spec.is_none_or(|spec| !spec.image_id.is_empty()) {
         image.names.clear();
     }

@@ -279,7 +279,7 @@ fn a_new_cluster_replays_with_an_image_that_was_loaded_under_its_name_in_the_fil
     database.host.ok("ctl backup run p");
     database.host.end("agent", rustix::process::Signal::KILL);
 
-    // There, the image has another id, and at first a stranger's image has its name.
+    // There, the image has another id, and at first an unrelated image has its name.
     let mut new = Host::bare(EngineKind::Containerd);
     new.allow = "host-paths";
     prepare(&mut new, 15);
