@@ -17,6 +17,7 @@ mod event_export;
 pub mod forward;
 mod http_client;
 mod image_ports;
+mod image_updates;
 mod images;
 mod jobs;
 pub mod leader;

@@ -9,7 +9,7 @@ use tonic::Status;
 use zeroize::Zeroizing;
 
 use crate::access::CallContext;
-use crate::engine::model::StoredLogin;
+use crate::engine::model::{Asker, AuditNote, StoredLogin};
 use crate::engine::{Command, Outcome};
 use crate::pki::salt::unsalted;
 use crate::pki::sealer::Sealer;
@@ -19,7 +19,8 @@ use crate::raft::{Applied, RaftHandle};
 pub struct RegistryLogins<'a> {
     pub raft: &'a RaftHandle,
     pub sealer: &'a Sealer,
-    pub call: &'a CallContext,
+    /// `None` for the leader's own image checks and updates.
+    pub call: Option<&'a CallContext>,
     pub project: &'a ProjectName,
 }
 
@@ -35,8 +36,15 @@ impl RegistryLogins<'_> {
     }
 
     pub async fn reveal(self, registry: &str, stored: &StoredLogin, detail: String) -> Result<v1::Login, Status> {
-        let note = self.call.note(self.project.as_str(), format!("registry/{registry}"), detail);
-        let noted = self.raft.propose_by(self.call.asker(), None, Command::NoteAccess { note }).await;
+        let (call, by) = match self.call {
+            Some(call) => (call.name(), call.asker()),
+            None => {
+                ("CheckImages", Asker { who: format!("server/{}", self.raft.id()), from: String::new(), project: None })
+            }
+        };
+        let (project, object) = (self.project.to_string(), format!("registry/{registry}"));
+        let note = AuditNote { call: call.to_owned(), project, object, detail, refused: false };
+        let noted = self.raft.propose_by(by, None, Command::NoteAccess { note }).await;
         if !matches!(noted, Ok(Applied { outcome: Outcome::Done { .. }, .. })) {
             return Err(Status::unavailable(
                 "the registry credentials were not sent, because the access could not be recorded in the audit \

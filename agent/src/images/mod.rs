@@ -66,6 +66,7 @@ async fn one(
             info.exposed.iter().filter(|e| e.protocol == Protocol::Tcp).map(|e| u32::from(e.port)).min().unwrap_or(0),
         ),
         id: info.id.clone(),
+        content: info.content.clone(),
     })
 }
 

@@ -168,6 +168,8 @@ pub struct ImageInfo {
     pub digests: Vec<String>,
     /// The digests of its uncompressed layers, which are the same in both image stores.
     pub layers: Vec<String>,
+    /// A hash of its layers, configuration and date. Empty if the engine does not tell them.
+    pub content: String,
     /// When it was built.
     pub created: Option<Wall>,
     /// The engine runs it, but does not tell its configuration: the containerd store lacks one of its compressed layers.

@@ -26,6 +26,7 @@ const PLACES: &[(&str, &[&str])] = &[
             "on_lost",
             "lost_after",
             "scheduler_labels",
+            "auto_update",
         ],
     ),
     ("a service's `deploy`", &["placement"]),
@@ -44,6 +45,7 @@ const PLACES: &[(&str, &[&str])] = &[
         ],
     ),
     ("a service's `x-wherry.update`", &["canary", "blue_green", "deadline", "on_errors", "overlap"]),
+    ("a service's `x-wherry.auto_update`", &["min_age"]),
     ("a service's `x-wherry.placement`", &["beside", "away_from"]),
     ("a service's `healthcheck`", &["timeout", "retries"]),
     ("a job's `x-wherry`", &["timeout", "retries", "every_node"]),
@@ -110,5 +112,7 @@ pub fn advice(entry: &Entry, parent: &str, valid: &[&str]) -> Option<String> {
         return Some(format!("to use it, write `{bare}`"));
     }
     // Elsewhere, most such keys hold anchors or are for other tools.
-    belongs(bare).filter(|_| is_within || !parent.is_empty() && matches!(bare, "backup" | "standby" | "http" | "scale"))
+    belongs(bare).filter(|_| {
+        is_within || !parent.is_empty() && matches!(bare, "backup" | "standby" | "http" | "scale" | "auto_update")
+    })
 }

@@ -35,6 +35,7 @@ const REFUSED: &[(&str, keys::NotYet)] = &[
     ("/definitions/secret", keys::SECRET),
     ("/definitions/pre_start_step", keys::PRE_START),
     ("/definitions/wherry_service", keys::X_WHERRY),
+    ("/definitions/wherry_job", keys::JOB_X_WHERRY),
     ("/definitions/wherry_health", keys::HEALTH),
     ("/definitions/wherry_scale", keys::SCALE),
 ];

@@ -6,7 +6,22 @@ use crate::args::Args;
 
 pub const GROUPS: &[(&str, &[&str])] = &[
     ("Every day", &["apply", "plan", "ps", "logs", "why", "exec", "run", "restart", "rollout", "console"]),
-    ("Deploy", &["check", "config", "env", "source", "preview", "build", "pull", "delete", "hand-back", "dev"]),
+    (
+        "Deploy",
+        &[
+            "check",
+            "config",
+            "env",
+            "source",
+            "preview",
+            "build",
+            "pull",
+            "update-images",
+            "delete",
+            "hand-back",
+            "dev",
+        ],
+    ),
     ("Inspect", &["get", "describe", "events", "top", "dns"]),
     ("Services and containers", &["scale", "stop", "start", "attach", "cp", "port-forward"]),
     ("Data and backups", &["volume", "backup", "secret", "registry"]),

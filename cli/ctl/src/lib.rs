@@ -160,6 +160,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Config(args) => Box::pin(command::config::run(session, args)).await,
         Command::Plan(args) => Box::pin(command::plan::run(session, args)).await,
         Command::Build(args) => Box::pin(command::build::run(session, args)).await,
+        Command::UpdateImages(args) => Box::pin(command::update_images::run(session, args)).await,
         Command::Pull(args) => Box::pin(command::pull::run(session, args)).await,
         Command::Console(args) => Box::pin(command::console::run(session, args)).await,
         Command::Export(args) => Box::pin(command::export::run(session, &args.command)).await,

@@ -15,7 +15,7 @@ const EDIT_AND_APPLY: &[&str] = &["$EDITOR compose.yaml && ctl apply"];
 /// Commands of `docker`, `docker compose`, `kubectl` and `nomad`, each with what to run instead.
 const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("create", &["ctl apply"]),
-    ("images", &["ctl ps -o wide"]),
+    ("images", &["ctl get images"]),
     ("kill", &["ctl stop SERVICE", "ctl exec SERVICE kill -HUP 1"]),
     ("network", &["ctl config --networks"]),
     ("port", &["ctl get services"]),
@@ -29,7 +29,7 @@ const OF_OTHER_TOOLS: &[(&str, &[&str])] = &[
     ("job", &["ctl apply", "ctl get services", "ctl get jobs"]),
     ("jobs", &["ctl get jobs", "ctl run JOB"]),
     ("alloc", &["ctl ps", "ctl exec SERVICE", "ctl logs SERVICE"]),
-    ("update", &["ctl apply"]),
+    ("update", &["ctl apply", "ctl update-images"]),
     ("volumes", &["ctl volume list"]),
     ("watch", &["ctl dev"]),
     ("edit", EDIT_AND_APPLY),

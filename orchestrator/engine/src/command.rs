@@ -18,6 +18,7 @@ use super::model::console::ConsoleChange;
 use super::model::copies::CopyChange;
 use super::model::export::ExportChange;
 use super::model::gateway::GatewayChange;
+use super::model::images::ImageChange;
 use super::model::job::JobStep;
 use super::model::preview::PreviewChange;
 use super::model::source::SourceChange;
@@ -290,6 +291,8 @@ pub enum Command {
     ChangeSource { project: ProjectName, change: Box<SourceChange> },
     /// Changes a project's policy for previews, or one of its previews.
     ChangePreview { parent: ProjectName, change: Box<PreviewChange> },
+    /// Records what a registry has answered, or installs newer images. Since State version 13.
+    ChangeImages { change: Box<ImageChange> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -329,6 +332,12 @@ pub enum Enrolling {
 impl From<ConsoleChange> for Command {
     fn from(change: ConsoleChange) -> Command {
         Command::ChangeConsole { change: Box::new(change) }
+    }
+}
+
+impl From<ImageChange> for Command {
+    fn from(change: ImageChange) -> Command {
+        Command::ChangeImages { change: Box::new(change) }
     }
 }
 
@@ -414,6 +423,7 @@ impl Command {
             Command::ChangeSource { change, .. } if change.needs_state_13() => UNATTENDED,
             Command::ChangeSource { .. } => SOURCES,
             Command::ChangePreview { change, .. } => change.version(),
+            Command::ChangeImages { .. } => proto_model::compat::versions::IMAGE_UPDATES,
             Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
             Command::ChangeExport { .. } => EXPORTS,
             Command::ReportConditions { conditions, .. }

@@ -11,7 +11,7 @@
 //! 1. Data: `model`, `notice`, `outcome`, `words` and `state`; and `liveness`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `networking`, `dependency`, `jobs`, `copies`, `load`,
-//!    `outages`, `git` and `clock_watch`.
+//!    `outages`, `git`, `image_updates` and `clock_watch`.
 //! 4. `projection`, which computes what nodes are told.
 //! 5. What State may accept: `adoption`, `lineage`, `admission`, `shipping` and `pools`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
@@ -25,6 +25,7 @@ pub mod command;
 pub mod copies;
 mod dependency;
 pub mod git;
+pub mod image_updates;
 pub mod jobs;
 pub mod lineage;
 pub mod liveness;

@@ -36,6 +36,7 @@ pub mod failed_requests;
 pub mod gateway_ports;
 mod global;
 pub mod host_loss;
+pub mod images;
 pub mod incidents;
 pub mod job;
 mod lost;

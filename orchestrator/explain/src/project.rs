@@ -139,6 +139,7 @@ fn origin(project: &Project) -> &'static str {
     match project.releases.last().map(|release| &release.origin) {
         Some(Origin::Restarted { .. }) => "restarted",
         Some(Origin::Scaled { .. }) => "scaled",
+        Some(Origin::ImagesUpdated { .. }) => "images updated",
         Some(Origin::Adopted) => "adopted from its nodes",
         Some(Origin::ServiceDeleted { .. }) => "a service deleted",
         Some(Origin::Undone { .. } | Origin::ProjectUndone { .. }) => "undone",

@@ -11,7 +11,7 @@ use proto_model::task_state::Phase;
 use std::sync::Arc;
 
 use super::{Explanation, Summary, counts, span};
-use orchestrator_engine::model::{Back, CanaryPhase, Rollout, RolloutState, Service, Setback, Task};
+use orchestrator_engine::model::{Back, CanaryPhase, Origin, Rollout, RolloutState, Service, Setback, Task};
 use orchestrator_engine::placement::slot_set::SlotSet;
 use orchestrator_engine::reconcile::{SlotProgress, progress};
 use orchestrator_engine::state::State;
@@ -174,7 +174,15 @@ fn awaited_by_completed<'a>(state: &'a State, service: &'a Service) -> Option<&'
 
 fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
     let name = &service.key;
+    let is_of_image_update = || {
+        let failed = rollout.back.as_ref().and_then(|back| state.project(&name.project)?.numbered(back.of));
+        failed.is_some_and(|release| matches!(release.origin, Origin::ImagesUpdated { .. }))
+    };
     match &rollout.state {
+        RolloutState::Done if is_of_image_update() => format!(
+            "that image is not installed automatically again; see `{}`",
+            command!("ctl get images -p {}", name.project)
+        ),
         RolloutState::Done => {
             "nothing happens automatically; correct the app or its Compose file and apply again".to_owned()
         }

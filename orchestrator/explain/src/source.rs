@@ -77,7 +77,9 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
 /// Whether all services come from a clean checkout of this commit, and nothing has been undone or removed since.
 fn is_applied_by_hand(state: &State, project: &ProjectName, commit: &str) -> bool {
     let mut releases = state.project(project).into_iter().flat_map(|project| project.releases.iter().rev());
-    let deployed = releases.find(|it| !matches!(it.origin, Origin::Scaled { .. } | Origin::Restarted { .. }));
+    let deployed = releases.find(|it| {
+        !matches!(it.origin, Origin::Scaled { .. } | Origin::Restarted { .. } | Origin::ImagesUpdated { .. })
+    });
     deployed.is_some_and(|release| {
         let is_of_commit =
             |name| release.source_of(name).is_some_and(|from| from.commit == commit && from.dirty == Some(false));

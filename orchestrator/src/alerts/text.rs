@@ -1,7 +1,7 @@
 //! Notifications as plain text, for people. Pure.
 
 use proto::revision::Wall;
-use proto::states::Severity;
+use proto::states::{AlertKind, Severity};
 
 use crate::engine::model::Notification;
 use crate::engine::words::span;
@@ -11,6 +11,7 @@ pub fn headline(notification: &Notification) -> String {
     let Notification { alert, began, ended, .. } = notification;
     match (ended, alert.severity) {
         (Some(ended), _) => format!("RESOLVED after {}: {}", span(ended.0.saturating_sub(began.0)), alert.summary),
+        _ if alert.kind == AlertKind::ImageSummary => format!("NOTICE: {}", alert.summary),
         (None, Severity::Critical) => format!("CRITICAL: {}", alert.summary),
         (None, Severity::Warning) => format!("WARNING: {}", alert.summary),
     }

@@ -114,7 +114,7 @@ impl Api {
     }
 
     pub(super) fn explain(&self, request: v1::WhyRequest) -> Result<v1::WhyResponse, Status> {
-        let (state, wall) = (self.present(), self.clock.wall());
+        let (state, now, wall) = (self.present(), self.updater.now(), self.clock.wall());
         let (what, answer) = match (request.project.as_str(), request.node.as_str()) {
             ("", "") if request.reaches.is_some() => {
                 let from: ServiceKey = required("service", request.service).map_err(invalid)?;
@@ -133,6 +133,8 @@ impl Api {
                 answer
                     .iter_mut()
                     .for_each(|answer| answer.detail.extend(explain::project::deployed_from(&state, &key)));
+                let images = explain::images::lines(&state, &key.project, Some(&key.service), now, wall);
+                answer.iter_mut().for_each(|answer| answer.detail.extend_from_slice(&images));
                 (format!("service `{key}`"), answer)
             }
             (project, "") => {
@@ -141,6 +143,7 @@ impl Api {
                 if let Some(answer) = &mut answer {
                     let regressed = |release| self.load.errors_during(&state, &name, release).regressed;
                     explain::incidents::add_regression_to_project(answer, &state, &name, wall, regressed);
+                    answer.detail.extend(explain::images::lines(&state, &name, None, now, wall));
                 }
                 (format!("project `{project}`"), answer)
             }

@@ -7,6 +7,8 @@ use tonic::Status;
 use super::nodes::named;
 use super::{Api, changes};
 use crate::access::CallContext;
+use crate::engine::model::ClusterSettings;
+use crate::engine::model::images::ImageChange;
 use crate::engine::networking::zone;
 use crate::engine::placement::rebalance;
 use crate::engine::{Command, State};
@@ -69,12 +71,16 @@ impl Api {
         call: &CallContext,
         request: v1::ConfigureClusterRequest,
     ) -> Result<v1::ClusterSettings, Status> {
-        let v1::ConfigureClusterRequest { request, lost_after_ms, auto_rebalance } = request;
+        let v1::ConfigureClusterRequest { request, lost_after_ms, auto_rebalance, image_checks } = request;
         if lost_after_ms.is_some() || auto_rebalance.is_some() {
             self.change(call, request, Command::ConfigureCluster { lost_after_ms, auto_rebalance }).await?;
         }
-        let settings = self.fresh_state().await?.settings();
-        Ok(v1::ClusterSettings { lost_after_ms: settings.lost_after_ms, auto_rebalance: settings.auto_rebalance })
+        if let Some(checks) = image_checks {
+            // A request id covers one command, and repeating this one does no harm.
+            self.change(call, None, ImageChange::Configure { checks }.into()).await?;
+        }
+        let ClusterSettings { lost_after_ms, auto_rebalance, image_checks } = self.fresh_state().await?.settings();
+        Ok(v1::ClusterSettings { lost_after_ms, auto_rebalance, image_checks })
     }
 }
 

@@ -5,7 +5,7 @@ use proto::v1;
 use crate::engine::outcome::FieldProblem;
 
 /// How a path below a service ends in a Compose file, and in `ServiceSpec`. A service's name may have dots itself.
-const ENDINGS: [(&str, &str); 26] = [
+const ENDINGS: [(&str, &str); 27] = [
     (".image", ".container.image"),
     (".volumes", ".container.mounts"),
     (".files", ".container.files"),
@@ -29,6 +29,7 @@ const ENDINGS: [(&str, &str); 26] = [
     (".x-wherry.update", ".canary"),
     (".x-wherry.update.canary.steps", ".canary.steps"),
     (".x-wherry.update.canary.each", ".canary.each_ms"),
+    (".x-wherry.auto_update", ".auto_update"),
     (".x-wherry.placement", ".affinity"),
     (".x-wherry.placement.beside", ".affinity.beside"),
     (".x-wherry.placement.away_from", ".affinity.away_from"),

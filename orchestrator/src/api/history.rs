@@ -121,7 +121,9 @@ impl History for Api {
         let (hosts, of_zone) = tokio::join!(hosts.collect(), self.zone_findings());
         let state = self.present();
         let gap = crate::explain::clock_gap::finding(&state, state.clock(), proto::revision::Wall(now_ms()));
-        let of_state = Vec::from_iter(gap.into_iter().chain(crate::explain::tokens::late_operators(&state)));
+        let of_images = crate::explain::images::finding(&state).filter(|_| !self.place.dev);
+        let of_state =
+            Vec::from_iter(gap.into_iter().chain(of_images).chain(crate::explain::tokens::late_operators(&state)));
         let findings = self.host_loss().into_iter().chain(of_zone.iter().chain(&of_state).map(Into::into)).collect();
         Ok(Response::new(v1::CheckHostsResponse { hosts, findings }))
     }

@@ -129,6 +129,19 @@ impl ServiceQuestions<'_> {
         is_first || self.container.pull == PullPolicy::Always
     }
 
+    /// The digest of an image that gets updates. A service that is new to the image joins those that have it, or
+    /// had it last.
+    fn updated(&self, state: &State, project: &ProjectName) -> Option<String> {
+        let (project, image) = (state.project(project)?, &self.container.image);
+        let last = project.releases.iter().rev().find(|release| release.spec.users_of(image).next().is_some())?;
+        let users = || last.spec.users_of(image).map(|(_, service)| service);
+        let gets_updates = project.images.get(image).is_some_and(|record| record.installed.is_some())
+            || last.number == project.release && users().any(|service| service.auto_update.is_some());
+        let own = self.present.iter().map(|pin| &pin.digest);
+        let digest = own.chain(users().map(|service| &service.container.image_digest)).next()?;
+        (gets_updates && self.container.follows_tag() && !digest.is_empty()).then(|| digest.clone())
+    }
+
     /// What State says about the image, before any node has answered.
     fn known(&self, state: &State, project: &ProjectName, has_several_nodes: bool) -> ImageCandidates {
         let artifact = self.present.as_ref().and_then(|pin| state.artifact(&ArtifactKey::of(project, &pin.id)));
@@ -144,6 +157,7 @@ impl ServiceQuestions<'_> {
             running: running.collect(),
             tags_may_be_stale: has_several_nodes || is_shipped || pulled.is_some(),
             pulled: pulled.filter(|digest| !digest.is_empty()).cloned(),
+            updated: self.updated(state, project),
             ..ImageCandidates::default()
         }
     }

@@ -21,6 +21,7 @@ mod gateway;
 mod history;
 mod host_paths;
 mod identities;
+mod image_updates;
 mod images;
 mod incidents;
 mod logs;
@@ -74,6 +75,7 @@ use crate::copies::Copier;
 use crate::engine::{Command, Outcome, State};
 use crate::errors::Answer;
 use crate::forward::Forward;
+use crate::image_updates::ImageUpdater;
 use crate::load::LoadControl;
 use crate::pki::certificates::AuthorityWatch;
 use crate::pki::sealer::Sealer;
@@ -92,6 +94,7 @@ pub struct Api {
     switchboard: Switchboard,
     artifacts: Artifacts,
     copier: Copier,
+    updater: ImageUpdater,
     load: LoadControl,
     sources: SourceControl,
     sealer: Arc<Sealer>,
@@ -127,6 +130,7 @@ pub struct ApiContext {
     pub switchboard: Switchboard,
     pub artifacts: Artifacts,
     pub copier: Copier,
+    pub updater: ImageUpdater,
     pub load: LoadControl,
     pub sources: SourceControl,
     pub sealer: Arc<Sealer>,
@@ -151,6 +155,7 @@ impl Api {
             switchboard: around.switchboard,
             artifacts: around.artifacts,
             copier: around.copier,
+            updater: around.updater,
             load: around.load,
             sources: around.sources,
             sealer: around.sealer,
@@ -202,7 +207,7 @@ impl Api {
     }
 
     fn logins<'a>(&'a self, call: &'a CallContext, project: &'a proto::id::ProjectName) -> RegistryLogins<'a> {
-        RegistryLogins { raft: &self.raft, sealer: &self.sealer, call, project }
+        RegistryLogins { raft: &self.raft, sealer: &self.sealer, call: Some(call), project }
     }
 
     /// Proposes a command for the caller and turns a rejection into an error. Either result is audited.

@@ -158,6 +158,24 @@ impl Projects for Api {
         let (call, request) = admit_change(request)?;
         Box::pin(self.pull(&call, &project(&request.project)?, request)).await.map(Response::new)
     }
+
+    async fn get_images(&self, request: Request<v1::GetImagesRequest>) -> Answer<v1::GetImagesResponse> {
+        let (call, request) = admit_change(request)?;
+        self.images(&call.projects(&request.project)).await.map(Response::new)
+    }
+
+    async fn check_images(&self, request: Request<v1::CheckImagesRequest>) -> Answer<v1::GetImagesResponse> {
+        let (call, request) = admit_change(request)?;
+        let asked = call.projects(&request.project);
+        Box::pin(self.ask_registries(&call, &asked)).await?;
+        self.images(&asked).await.map(Response::new)
+    }
+
+    async fn update_images(&self, request: Request<v1::UpdateImagesRequest>) -> Answer<v1::ApplyProjectResponse> {
+        let (call, request) = admit_change(request)?;
+        let (project, images) = (project(&request.project)?, request.images.into_iter().collect());
+        Box::pin(self.install_images(&call, project, images, request.retry)).await.map(Response::new)
+    }
 }
 
 impl Api {

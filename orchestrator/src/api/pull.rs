@@ -7,7 +7,6 @@ use proto::login::is_refusal;
 use proto::streams::Action;
 use proto::v1;
 use std::collections::BTreeSet;
-use std::time::Duration;
 use tonic::Status;
 
 use super::{Api, refusal};
@@ -15,9 +14,8 @@ use crate::access::CallContext;
 use crate::engine::Command;
 use crate::engine::model::SettingsChange;
 use crate::engine::shipping::artifacts;
+use crate::switchboard::call::PULL_WITHIN;
 
-/// The engine gives up by itself when a pull makes no progress.
-pub(super) const PULL_WITHIN: Duration = Duration::from_secs(3_600);
 /// Nodes that pull an image which no task uses yet. The others pull it when they get a task.
 const NODES_FOR_NEW_IMAGE: usize = 8;
 

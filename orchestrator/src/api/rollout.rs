@@ -151,6 +151,7 @@ pub(super) fn origin_words(origin: &Origin) -> String {
         Origin::Applied => "applied".to_owned(),
         Origin::Restarted { .. } => "restarted".to_owned(),
         Origin::Scaled { service, replicas } => format!("{service} scaled to {replicas}"),
+        Origin::ImagesUpdated { .. } => "images updated".to_owned(),
         Origin::Adopted => "adopted".to_owned(),
         Origin::ServiceDeleted { service } => format!("{service} deleted"),
         Origin::Undone { service, to } => format!("{service} undone to release {to}"),

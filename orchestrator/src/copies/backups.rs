@@ -17,13 +17,16 @@ use super::claims::Claim;
 use super::progress::Progress;
 use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags, wal};
 use crate::engine::copies::{Group, backup, empty, origin, restore};
-use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, Mirror, SwitchCause};
+use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause};
 use crate::engine::{CONTENTS, State};
 use crate::pki::salt::unsalted;
 use crate::restore::backup_file;
 
 /// The name of the file in a snapshot of the cluster's state.
 const STATE_FILE: &str = "cluster.backup";
+
+/// What `Copied` has, and the snapshot's id.
+type Saved = Result<((GoodCopy, Vec<String>), Option<String>), Status>;
 
 #[derive(Debug)]
 pub struct Restore {
@@ -104,6 +107,16 @@ impl Copier {
 
     /// For an operator. It removes no snapshots, so that one from before a risky change outlasts one from after it.
     pub(crate) async fn back_up_now(&self, group: &Group, policy: BackupPolicy, progress: &Progress) -> Copied {
+        self.save_now(group, policy, progress).await.map(|(copied, _)| copied)
+    }
+
+    /// The same before an image update. Returns the snapshot's id.
+    pub(crate) async fn snapshot_now(&self, group: &Group, policy: BackupPolicy) -> Result<String, Status> {
+        let (_, id) = self.save_now(group, policy, &Progress::default()).await?;
+        id.ok_or_else(|| Status::failed_precondition("the node did not name its snapshot; run `ctl cluster upgrade`"))
+    }
+
+    async fn save_now(&self, group: &Group, policy: BackupPolicy, progress: &Progress) -> Saved {
         let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
         let state = self.state();
         let now = group.in_state(&state);
@@ -123,12 +136,13 @@ impl Copier {
     }
 
     /// The caller has claimed the mirror.
-    pub(super) async fn back_up(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Copied {
-        let copied = Box::pin(self.capture_and_upload(group, policy, progress)).await;
-        self.record(group, CopyKind::Backup, copied).await
+    pub(super) async fn back_up(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Saved {
+        let saved = Box::pin(self.capture_and_upload(group, policy, progress)).await;
+        let id = saved.as_ref().ok().and_then(|(_, id)| id.clone());
+        Ok((self.record(group, CopyKind::Backup, saved.map(|(copied, _)| copied)).await?, id))
     }
 
-    async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Copied {
+    async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Saved {
         Box::pin(self.refuse_if_reverted(group, None)).await?;
         let (state, target) = (self.state(), self.target(&policy.target)?);
         let (before, after) = (hooks(&state, group, &policy.before)?, hooks(&state, group, &policy.after)?);
@@ -171,16 +185,9 @@ impl Copier {
             self.follow(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?, progress).await?;
         self.note_bases(group, bases).await?;
         let emptiness = copy.is_empty_snapshot().then(|| empty::warning(&self.state(), group));
-        Ok((
-            copy,
-            [
-                Vec::from_iter(emptiness.into_iter().chain(ignored).chain(keep.err())),
-                unconfirmed,
-                captured.warnings,
-                uploaded.warnings,
-            ]
-            .concat(),
-        ))
+        let own = Vec::from_iter(emptiness.into_iter().chain(ignored).chain(keep.err()));
+        let warnings = [own, unconfirmed, captured.warnings, uploaded.warnings].concat();
+        Ok(((copy, warnings), uploaded.snapshots.into_iter().next().map(|snapshot| snapshot.id)))
     }
 
     fn safe_retention(&self, node: NodeId, keep: Retention) -> Result<Retention, String> {

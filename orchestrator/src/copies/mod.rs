@@ -29,6 +29,7 @@ use proto::chain::shorten;
 use proto::id::{NodeId, ProjectName};
 use proto::revision::{Time, Wall};
 use proto::streams::{Action, Output};
+use proto::sync::WeakMap;
 use proto::v1::mirror_action::Step;
 use proto::{label, v1};
 use std::collections::BTreeMap;
@@ -61,6 +62,8 @@ pub struct Copier {
     clock: Arc<dyn Clock>,
     claims: Claims,
     passes: Arc<chain_end::Passes>,
+    /// The projects for which an image update is being prepared. None of their snapshots is removed meanwhile.
+    pub(crate) updating: Arc<WeakMap<ProjectName, ()>>,
 }
 
 /// A good copy, and what has gone wrong around it.
@@ -68,7 +71,15 @@ pub(crate) type Copied = Result<(GoodCopy, Vec<String>), Status>;
 
 impl Copier {
     pub fn new(raft: RaftHandle, switchboard: Switchboard, sealer: Arc<Sealer>, clock: Arc<dyn Clock>) -> Copier {
-        Copier { raft, switchboard, sealer, clock, claims: Claims::default(), passes: Arc::default() }
+        Copier {
+            raft,
+            switchboard,
+            sealer,
+            clock,
+            claims: Claims::default(),
+            passes: Arc::default(),
+            updating: Arc::default(),
+        }
     }
 
     fn state(&self) -> Arc<State> {

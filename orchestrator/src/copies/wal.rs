@@ -17,6 +17,7 @@ use super::{CAUSE_MAX_BYTES, Clusters, Copier, NO_MIRROR, snapshot_tags};
 use crate::engine::State;
 use crate::engine::copies::wal::{self, WalWork};
 use crate::engine::copies::{Group, origin};
+use crate::engine::image_updates::spared_snapshots;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyPlace};
 use crate::engine::model::wal::{Position, Shipment, WalChange};
@@ -177,9 +178,18 @@ impl Copier {
 
     /// The backups that `keep` must not remove.
     pub(super) async fn spared(&self, group: &Group, target: &str) -> Result<Vec<String>, Status> {
-        let (state, mut spared) = (self.state(), Vec::new());
+        if self.updating.keys_in_use().contains(group.project()) {
+            return Err(Status::failed_precondition("an image update of the project is under way"));
+        }
+        let state = self.state();
+        let mut spared = Vec::from_iter(spared_snapshots(&state, group.project()).cloned());
+        // An older agent would ignore the answer.
+        if !spared.is_empty() && wal::check_node(&state, group.node()).is_err() {
+            let why =
+                "the node's agent is too old to spare those from before an image update; run `ctl cluster upgrade`";
+            return Err(Status::failed_precondition(why));
+        }
         for volume in group.volumes().iter().filter(|volume| wal::keep_ms(&state, volume).is_some()) {
-            // An older agent would ignore the answer.
             wal::check_node(&state, group.node()).map_err(Status::failed_precondition)?;
             let (pieces, backups) = self.archive_of(volume, target).await?;
             let needed = archive::needed(&pieces, &backups, self.horizon(volume));

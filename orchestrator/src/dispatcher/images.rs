@@ -37,7 +37,7 @@ impl Inner {
         if !state.tasks_on(node).any(|task| task.service.project == project && uses(task, &request.image)) {
             return Err(unneeded(call, &project, node, "image"));
         }
-        let logins = RegistryLogins { raft: &self.raft, sealer: &self.sealer, call, project: &project };
+        let logins = RegistryLogins { raft: &self.raft, sealer: &self.sealer, call: Some(call), project: &project };
         logins.for_node(&request.image, &state.node_name(node)).await
     }
 

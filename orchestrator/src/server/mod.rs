@@ -20,11 +20,13 @@ use crate::api::{Api, ApiContext, ServerSelf};
 use crate::audit_log;
 use crate::certificates::CertificateStore;
 use crate::dispatcher::Dispatcher;
+use crate::engine::model::images::ImageChange;
 use crate::engine::model::{Ranges, ServerInfo};
 use crate::engine::{Command, Outcome, STATE_VERSION};
 use crate::enrolment::EnrolmentService;
 use crate::event_export::EventExporter;
 use crate::forward::Forward;
+use crate::image_updates::ImageUpdater;
 use crate::images;
 use crate::leader;
 use crate::membership;
@@ -190,9 +192,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     options.recover_command = crate::restore::recover_command(&config.data_dir, &config.seal_key, config.dev);
     let clock = options.clock.clone();
     let raft = RaftHandle::open(options).await?;
-    if joined.is_none() {
-        lead_cluster(&raft, &config).await?;
-    }
+    let is_new_cluster = joined.is_none() && lead_cluster(&raft, &config).await?;
 
     let stop = CancellationToken::new();
     let switchboard = Switchboard::default();
@@ -206,6 +206,10 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     if is_alone {
         let known = tokio::time::timeout(Duration::from_secs(LEAD_WITHIN_S), authority.wait());
         known.await.ok().flatten().ok_or(ServerError::NotLeading)?;
+    }
+    if is_new_cluster && !config.dev {
+        // State has the newest version by now. If this is lost, `ctl doctor` offers the setting.
+        let _ = crate::leading::commit(&raft, ImageChange::Configure { checks: true }.into()).await;
     }
     let (given, known_servers) = joined.map_or((None, Vec::new()), |j| (Some(j.identity), j.servers));
     let joins = given.as_ref().map(|identity| identity.cluster);
@@ -248,6 +252,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let forward = Forward::new(raft.leadership(), peers.clone());
     let agreement = servers::Agreement::default();
     let copier = crate::copies::Copier::new(raft.clone(), switchboard.clone(), sealer.clone(), clock.clone());
+    let updater = ImageUpdater::new(raft.clone(), switchboard.clone(), sealer.clone(), copier.clone(), clock.clone());
     let load = crate::load::LoadControl::new(raft.clone());
     let sources = crate::sources::SourceControl::new(
         raft.clone(),
@@ -264,6 +269,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 switchboard: switchboard.clone(),
                 artifacts: artifacts.clone(),
                 copier: copier.clone(),
+                updater: updater.clone(),
                 load: load.clone(),
                 sources: sources.clone(),
                 sealer: sealer.clone(),
@@ -310,6 +316,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),
         tokio::spawn(crate::previews::run(raft.clone(), copier.clone(), clock.clone(), stop.clone())),
         tokio::spawn(copier.run(stop.clone())),
+        tokio::spawn(updater.run(stop.clone())),
         tokio::spawn(load.run(stop.clone())),
         tokio::spawn(sources.run(stop.clone())),
         tokio::spawn(services.dispatcher.clocks().run(stop.clone())),
@@ -438,14 +445,14 @@ impl RunningServer {
 }
 
 /// Bootstraps Raft if the data directory is new. A sole voter then waits to become the leader, and proposes the
-/// `Bootstrap` command if State has no cluster yet.
-async fn lead_cluster(raft: &RaftHandle, config: &ServerConfig) -> Result<(), ServerError> {
+/// `Bootstrap` command if State has no cluster yet. Returns whether it has done that.
+async fn lead_cluster(raft: &RaftHandle, config: &ServerConfig) -> Result<bool, ServerError> {
     if !raft.is_bootstrapped().await? {
         raft.bootstrap(&config.api_socket.display().to_string()).await?;
     }
     let mut leadership = raft.leadership();
     if !raft.is_alone().await? {
-        return Ok(());
+        return Ok(false);
     }
     let leads = async { leadership.wait_for(|l| l.leading().is_some()).await.is_ok() };
     match tokio::time::timeout(Duration::from_secs(LEAD_WITHIN_S), leads).await {
@@ -454,13 +461,13 @@ async fn lead_cluster(raft: &RaftHandle, config: &ServerConfig) -> Result<(), Se
     }
     raft.read_barrier().await.map_err(|e| ServerError::Bootstrap(e.to_string()))?;
     if raft.state().borrow().cluster().is_some() {
-        return Ok(());
+        return Ok(false);
     }
     let mut id = [0_u8; 8];
     getrandom::fill(&mut id).map_err(|e| ServerError::Bootstrap(e.to_string()))?;
     let command = Command::Bootstrap { cluster: ClusterId(u64::from_le_bytes(id)), ranges: choose_ranges(config)? };
     match raft.propose(None, command).await {
-        Ok(Applied { outcome: Outcome::Done { .. }, .. }) => Ok(()),
+        Ok(Applied { outcome: Outcome::Done { .. }, .. }) => Ok(true),
         Ok(other) => Err(ServerError::Bootstrap(format!("{:?}", other.outcome))),
         Err(ProposeError::Unknown { cause }) => Err(ServerError::Bootstrap(format!("outcome unknown: {cause}"))),
         Err(error) => Err(ServerError::Bootstrap(error.to_string())),

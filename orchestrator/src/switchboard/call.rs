@@ -13,6 +13,8 @@ use super::streams::NodeStream;
 
 /// How long a transfer may make no progress.
 pub const SILENCE_MAX: Duration = Duration::from_secs(120);
+/// The engine gives up by itself when a pull makes no progress.
+pub const PULL_WITHIN: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
 pub struct NodeCall {

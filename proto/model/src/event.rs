@@ -62,6 +62,7 @@ event_kinds! {
         RolloutResumed = "rollout-resumed", RolloutFailed = "rollout-failed", RolloutDone = "rollout-done",
         RollingBack = "rolling-back", RolledBack = "rolled-back", CanaryStep = "canary-step",
         CanaryPassed = "canary-passed", CanaryPromoted = "canary-promoted", CanaryRejected = "canary-rejected",
+        ImageUpdated = "image-updated", ImageUpdateFailed = "image-update-failed", ImageRejected = "image-rejected",
         // Jobs, Git sources and previews.
         JobStarted = "job-started", JobOverdue = "job-overdue", JobClockChanged = "job-clock-changed",
         SourceUnreachable = "source-unreachable", PreviewOpened = "preview-opened", PreviewSeeded = "preview-seeded",

@@ -78,11 +78,13 @@ pub fn of_settings(spec: &ServiceSpec, copies: &BTreeMap<&String, &CopyPolicy>) 
         scale,
         canary,
         affinity,
+        auto_update,
     } = spec;
     let thresholds = BTreeMap::from_iter(routes.iter().filter_map(|route| Some((&route.name, route.error_percent?))));
     let of_place = (reservations, mode, placement, affinity, shared_storage, failover, connectivity);
     let of_updates = (update, rollback, drain_ms, drain_fixed, overlap_updates, canary);
     let hash = hash_u64(&(of_place, of_updates, depends_on, labels, job, scale, thresholds, copies));
-    // Without the key, the hash stays the one that nodes have from earlier versions.
-    if *overlap_writers { hash_u64(&(hash, overlap_writers)) } else { hash }
+    // Without these keys, the hash stays the one that nodes have from earlier versions.
+    let hash = if *overlap_writers { hash_u64(&(hash, overlap_writers)) } else { hash };
+    auto_update.as_ref().map_or(hash, |auto_update| hash_u64(&(hash, auto_update)))
 }

@@ -16,14 +16,50 @@ pub fn repository(name: &str) -> &str {
     split_tag(name.split('@').next().unwrap_or(name)).0
 }
 
+/// The repository without what Docker assumes anyway.
+fn short_repository(name: &str) -> &str {
+    let name = repository(name);
+    let name = name.strip_prefix("docker.io/").or(name.strip_prefix("index.docker.io/")).unwrap_or(name);
+    name.strip_prefix("library/").unwrap_or(name)
+}
+
 /// Whether both names are of one repository: `postgres` is `docker.io/library/postgres`.
 pub fn is_same_repository(one: &str, other: &str) -> bool {
-    fn short(name: &str) -> &str {
-        let name = repository(name);
-        let name = name.strip_prefix("docker.io/").or(name.strip_prefix("index.docker.io/")).unwrap_or(name);
-        name.strip_prefix("library/").unwrap_or(name)
-    }
-    short(one) == short(other)
+    short_repository(one) == short_repository(other)
+}
+
+/// The tag of a name without a digest.
+pub fn tag(name: &str) -> &str {
+    split_tag(name).1.unwrap_or("latest")
+}
+
+/// One spelling of a name without a digest: `docker.io/library/postgres` is `postgres:latest`.
+pub fn normal_name(name: &str) -> String {
+    // Without its prefix, `docker.io/a.example/b` would be in another registry.
+    let short = Some(short_repository(name)).filter(|short| registry(short) == registry(name));
+    format!("{}:{}", short.unwrap_or(repository(name)), tag(name))
+}
+
+/// The version with which a tag begins: `1.27` of `v1.27-alpine`.
+fn version(tag: &str) -> &str {
+    let tag = ["v", "RELEASE."].iter().find_map(|prefix| tag.strip_prefix(prefix)).unwrap_or(tag);
+    &tag[..tag.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(tag.len())]
+}
+
+/// Whether the tag names at least a major version, as `17-alpine`, `latest-pg17` and `postgres-17-cron` do, and
+/// `alpine3.20` does not.
+pub fn has_major_version(name: &str) -> bool {
+    let tag = tag(name);
+    let words = tag.match_indices('-').map(|(at, _)| &tag[at + 1..]).chain([tag]);
+    let products = || DATA_IMAGES.iter().chain(&["pg"]);
+    let mut after_product = words.flat_map(|rest| products().filter_map(move |product| rest.strip_prefix(product)));
+    !version(tag).is_empty() || after_product.any(|rest| !version(rest.trim_start_matches('-')).is_empty())
+}
+
+/// Whether fixes may come under other tags, as they do for `1.9.0`, `17.2` or a date.
+pub fn has_exact_version(name: &str) -> bool {
+    let version = version(tag(name));
+    version.contains('.') || version.len() >= 4
 }
 
 /// The host of the registry that an image's name points to, as `normal_registry` writes it.
@@ -92,6 +128,41 @@ mod tests {
         }
         assert!(is_same_repository("postgres:15", "docker.io/library/postgres@sha256:12"));
         assert!(!is_same_repository("me/postgres", "postgres"));
+    }
+
+    #[test]
+    fn a_name_has_one_spelling() {
+        for (name, normal) in [
+            ("docker.io/library/postgres", "postgres:latest"),
+            ("postgres:17", "postgres:17"),
+            ("localhost:5000/app", "localhost:5000/app:latest"),
+            ("docker.io/a.example/b:1", "docker.io/a.example/b:1"),
+        ] {
+            assert_eq!(normal_name(name), normal);
+        }
+    }
+
+    #[test]
+    fn tags_name_versions() {
+        for (tag, major, exact) in [
+            ("latest", false, false),
+            ("alpine3.20", false, false),
+            ("lts", false, false),
+            ("vanilla", false, false),
+            ("17", true, false),
+            ("17-alpine3.20", true, false),
+            ("pg17", true, false),
+            ("latest-pg16", true, false),
+            ("postgres-13-cron", true, false),
+            ("postgres-alpine-3.20", false, false),
+            ("17.2", true, true),
+            ("v1.9.0", true, true),
+            ("RELEASE.2025-04-22T22-12-26Z", true, true),
+        ] {
+            let name = format!("localhost:5000/db:{tag}");
+            assert_eq!((has_major_version(&name), has_exact_version(&name)), (major, exact), "{tag}");
+        }
+        assert!(!has_major_version("localhost:5000/db"));
     }
 
     #[test]

@@ -162,3 +162,6 @@ pub const CHANNEL_URL_MAX_BYTES: usize = 4_096;
 pub const MAINTENANCE_MAX_BYTES: usize = 1_000;
 /// Bytes of the maintenance messages of all services of one project, which every node holds in memory.
 pub const PROJECT_MAINTENANCE_MAX_BYTES: usize = 32_000;
+
+/// Image names of one project that are checked for updates. Each costs a lookup a day, and registries limit those.
+pub const CHECKED_IMAGES_MAX: usize = 100;

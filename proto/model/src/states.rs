@@ -46,7 +46,13 @@ states! {
         NodeCloned = "node-cloned",
         ForeignNameServer = "foreign-name-server", SourceFailed = "source-failed", SourceStalled = "source-stalled",
         ClockJumped = "clock-jumped", ClockDiffers = "clock-differs",
-        TokenExpiring = "token-expiring"
+        TokenExpiring = "token-expiring", ImageSummary = "image-summary"
+    }
+    /// Of an image name in a project. `Rejected`: the tag's image was rolled back or undone. `Skipped`: the image does not
+    /// follow a tag in a registry.
+    ImageState {
+        Current = "current", Behind = "behind", Rejected = "rejected", Updating = "updating", Unknown = "unknown",
+        Skipped = "skipped"
     }
     /// Of a project's Git source. `Overridden`: a person has changed the project since its newest commit was seen.
     SourceState {

@@ -155,6 +155,9 @@ calls! {
         KeepArtifact         No  No  Yes Own No  No  Leader      Slow(TRANSFER) "checking which nodes have an image or upload" |r| One(&r.project);
         ImportBuild          No  No  Yes Own No  No  Leader      Slow(TRANSFER) "storing the image"         |r| One(&r.project);
         PullImage            No  No  Yes Own No  No  Leader      Slow(TRANSFER) "pulling the image"         |r| One(&r.project);
+        GetImages            No  No  Yes Own Own No  Leader      Read   "listing the images"                |r| List(&mut r.project);
+        CheckImages          No  No  Yes Own No  No  Leader      Slow(TRANSFER) "checking the images"       |r| List(&mut r.project);
+        UpdateImages         No  No  Yes Own No  No  Leader      Slow(TRANSFER) "updating the images"       |r| One(&r.project);
     }
     alerts "wherry.v1.Alerts", max FULL {
         GetAlerts            No  No  Yes Own Own No  Leader      Read   "reading the alerts"                |r| List(&mut r.project);

@@ -1,8 +1,8 @@
-//! Protobuf conversions for what happens on a schedule: jobs, standby copies and backups.
+//! Protobuf conversions for what happens on a schedule: jobs, standby copies, backups and image updates.
 
 use super::ConvertError;
 use crate::spec::{
-    BackupHook, BackupPolicy, Concurrency, CopyPolicy, Cron, JobSchedule, JobSpec, RestoreTest, Retention,
+    AutoUpdate, BackupHook, BackupPolicy, Concurrency, CopyPolicy, Cron, JobSchedule, JobSpec, RestoreTest, Retention,
     StandbyPolicy, SyncKind,
 };
 use crate::v1;
@@ -11,6 +11,7 @@ enumeration!(Concurrency { Forbid, Queue, Allow });
 enumeration!(SyncKind { Postgres });
 
 mirror!(Cron { expression: same, timezone: same });
+mirror!(AutoUpdate { schedule: message, min_age_ms: same });
 mirror!(JobSchedule { cron: message, concurrency: word_or_default, skips_missed: same });
 mirror!(JobSpec { schedules: list, forbids_manual: same, timeout_ms: same, retries: same, every_node: same });
 mirror!(CopyPolicy { standby: message_if, backup: message_if, max_pause_ms: same });

@@ -54,6 +54,7 @@ mirror!(ServiceSpec {
     job: message_if,
     scale: message_if,
     canary: message_if,
+    auto_update: message_if,
     affinity: part,
     discovery: via(super::numbers, super::enumerated_set),
     ; replica_count

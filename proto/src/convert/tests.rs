@@ -286,8 +286,11 @@ fn full_values_survive() {
             survives::<v1::$wire, _>(&value);
         )+};
     }
+    let mut with_zones = project();
+    let updates = with_zones.services.values_mut().filter_map(|service| service.auto_update.as_mut());
+    updates.for_each(|update| "Europe/Paris".clone_into(&mut update.schedule.timezone));
     check_full!(
-        ProjectSpec: project(),
+        ProjectSpec: with_zones,
         AssignmentSet: set(),
         EndpointTable: table(),
         TaskStatus: status(),

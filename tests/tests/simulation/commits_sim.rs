@@ -1,4 +1,5 @@
-//! A push deploys exactly the commit, on the data that the project had, or stops and says why.
+//! A push deploys exactly the commit, on the data that the project had, or stops and says why. Image updates go on beside
+//! pushes, undos and failovers.
 
 use tests::sim::commits::CommitWorld;
 use tests::sim::many::{Simulated, all_keep, same_twice};

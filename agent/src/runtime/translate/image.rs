@@ -31,12 +31,14 @@ pub fn without_layers(mut answer: serde_json::Map<String, serde_json::Value>) ->
 
 pub fn info(inspected: ImageInspect) -> ImageInfo {
     let is_opaque = inspected.root_fs.is_none();
+    let content = content(&inspected).unwrap_or_default();
     let config = inspected.config.unwrap_or_default();
     let parts = [inspected.os, inspected.architecture, inspected.variant];
     let platform = parts.into_iter().flatten().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/");
     ImageInfo {
         platform,
         is_opaque,
+        content,
         id: inspected.id.unwrap_or_default(),
         names: inspected.repo_tags.unwrap_or_default(),
         digests: inspected.repo_digests.unwrap_or_default(),
@@ -46,6 +48,14 @@ pub fn info(inspected: ImageInspect) -> ImageInfo {
         exposed: ports(config.exposed_ports.as_deref().unwrap_or_default()),
         volumes: config.volumes.unwrap_or_default(),
     }
+}
+
+/// In the containerd store, an image's id is the digest of its index, which changes with the image of any platform.
+fn content(inspected: &ImageInspect) -> Option<String> {
+    let (layers, config) = (inspected.root_fs.as_ref()?.layers.as_ref()?, inspected.config.as_ref()?);
+    let mut parts = serde_json::to_value((layers, config, &inspected.created, &inspected.architecture)).ok()?;
+    parts.sort_all_objects();
+    Some(proto::digest::sha256_hex(parts.to_string().as_bytes()))
 }
 
 /// Whether an image's `platform` satisfies `asked`. Both are `OS[/ARCH[/VARIANT]]`; omitted parts match anything.

@@ -1,10 +1,10 @@
 //! Splits up a service's `x-wherry`, the settings that Compose lacks, for other modules to parse. Called by `service`.
 
-use proto_model::spec::{Failover, Mount, OnLost};
+use proto_model::spec::{AutoUpdate, Failover, Mount, OnLost};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::keys;
+use super::{auto_update, keys};
 use crate::context::{Context, Field, Fields};
 use crate::tree::shorten;
 
@@ -19,6 +19,7 @@ pub struct Extension<'a> {
     pub scale: Option<Field<'a>>,
     pub placement: Option<Field<'a>>,
     pub failover: Failover,
+    pub auto_update: Option<AutoUpdate>,
     pub ignores_scheduler_labels: bool,
     pub shared_storage: Option<Field<'a>>,
 }
@@ -35,6 +36,7 @@ pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extensio
         placement: keys.take("placement"),
         shared_storage: keys.take("shared_storage"),
         failover: failover(cx, &mut keys),
+        auto_update: auto_update::read(cx, &mut keys),
         ignores_scheduler_labels: keys.take("scheduler_labels").and_then(|f| cx.boolean(&f)) == Some(false),
     };
     keys.finish(cx, keys::X_WHERRY);

@@ -10,7 +10,7 @@ use proto_model::spec::{
 };
 
 use super::model::{Declared, Service};
-use super::{extension, placement, service, triggers};
+use super::{extension, keys, placement, service, triggers};
 use crate::context::{Context, Field, Fields};
 use crate::notice_kind::NoticeKind;
 use crate::tree::{Node, Value};
@@ -86,7 +86,7 @@ fn settings(cx: &mut Context<'_>, mut keys: Fields<'_>, job: &mut JobSpec, spec:
     if let Some(field) = keys.take("shared_storage") {
         spec.shared_storage = extension::shared_storage(cx, &field, &spec.container.mounts);
     }
-    keys.finish(cx, &[]);
+    keys.finish(cx, keys::JOB_X_WHERRY);
 }
 
 fn has_alias_or_address(spec: &ServiceSpec) -> bool {

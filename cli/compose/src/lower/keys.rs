@@ -71,3 +71,9 @@ pub const HEALTH: NotYet = &[("exec", "use the standard Compose `healthcheck` ke
 /// Unsupported keys in `x-wherry.scale`.
 pub const SCALE: NotYet =
     &[("memory", "scale by `cpu`, `requests` or `metric` instead: adding replicas rarely reduces memory usage")];
+/// Unsupported keys in a job's `x-wherry`.
+pub const JOB_X_WHERRY: NotYet = &[(
+    "auto_update",
+    "remove this key: nothing would notice a job's broken image and roll it back. A job is updated together with a \
+     service that has the same image",
+)];

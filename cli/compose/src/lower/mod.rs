@@ -3,6 +3,7 @@
 //! Reads files only through `Sources`. Called by `load`.
 
 mod across;
+mod auto_update;
 mod blobs;
 mod build;
 mod copies;
@@ -126,6 +127,8 @@ fn lower_sections(
     volumes_from::wait_for_links(&mut services);
     pre_start::add(cx, &mut services);
     scheduler_labels::add_jobs(cx, &mut services, sections.services.as_ref(), &declared, &volumes);
+    auto_update::follow_services(&mut services, sections.services.as_ref());
+    auto_update::warn_of_watchtower(cx, &services, sections.services.as_ref());
     job::check_dependents(cx, &mut services);
     job::check_volumes(cx, &services, sections.jobs.as_ref());
     across::check(cx, &mut services);
@@ -144,6 +147,7 @@ fn lower_sections(
         ProjectSpec { name: project?.clone(), services, volumes, networks, directories: BTreeMap::new(), copies };
     copies::check(cx, sections.volumes.as_ref(), &spec);
     scaling::check(cx, sections.services.as_ref(), &spec);
+    auto_update::check(cx, sections.services.as_ref(), &spec, &builds);
     Some((spec, blobs, builds))
 }
 

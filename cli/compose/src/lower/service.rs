@@ -90,6 +90,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         job: None,
         scale,
         canary: deploy.updates.canary,
+        auto_update: own.auto_update,
         affinity: own.placement.map(|field| scaling::affinity(cx, &field, declared)).unwrap_or_default(),
         discovery: Default::default(),
         links: naming::links(cx, &mut keys, declared, &mut linked),

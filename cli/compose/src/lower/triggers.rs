@@ -1,4 +1,4 @@
-//! A job's `triggers`, and the cron expressions that backups have too. Called by `job` and `copies`.
+//! A job's `triggers`, and the cron expressions that backups and image updates have too.
 
 use proto_model::spec::{Concurrency, Cron, JOB_SCHEDULES_MAX, JobSchedule, JobSpec};
 

@@ -3,6 +3,7 @@
 mod as_saved;
 mod as_under_compose;
 mod assembled;
+mod auto_update;
 mod between;
 mod bounds;
 mod canonical;

@@ -56,6 +56,9 @@ pub struct ClusterSettingsArgs {
     /// Rebalance tasks automatically when a node joins, returns or is activated
     #[arg(long, value_name = "BOOL")]
     pub auto_rebalance: Option<bool>,
+    /// Ask the registries once a day whether tags point to newer images
+    #[arg(long, value_name = "BOOL")]
+    pub image_checks: Option<bool>,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -110,6 +110,8 @@ pub enum Command {
     Build(BuildArgs),
     /// Pull newer images from their registries; the next `ctl apply` deploys them
     Pull(PullArgs),
+    /// Deploy the newer images that a project's tags point to, after a backup
+    UpdateImages(UpdateImagesArgs),
     /// Open the web console, or publish it for your team
     Console(ConsoleArgs),
     /// List projects, services, tasks, nodes, ...

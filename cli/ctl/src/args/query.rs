@@ -37,6 +37,9 @@ pub enum Kind {
     /// Routes of the gateway.
     #[value(alias = "route")]
     Routes,
+    /// Images, and whether their tags point to newer ones.
+    #[value(alias = "image")]
+    Images,
     /// Current alerts.
     #[value(alias = "alert")]
     Alerts,
@@ -80,6 +83,9 @@ pub struct GetArgs {
     /// For audit, show the records after this record number, oldest first
     #[arg(long, value_name = "NUMBER")]
     pub after: Option<u64>,
+    /// For images, ask the registries now instead of showing the last daily check
+    #[arg(long)]
+    pub check: bool,
 }
 
 impl GetArgs {
@@ -308,7 +314,7 @@ fn line_count(text: &str) -> Result<u64, &'static str> {
 const GET_HELP: &str = "\
 KINDS
   projects, services (svc), tasks, nodes (no), servers, volumes (vol),
-  jobs, runs, routes, alerts, events (ev), audit, all
+  jobs, runs, routes, images, alerts, events (ev), audit, all
 
 EXAMPLES
   ctl get services             list the services of all projects

@@ -113,6 +113,29 @@ pub struct LifecycleArgs {
 }
 
 #[derive(Debug, ClapArgs)]
+#[command(after_help = UPDATE_IMAGES_HELP)]
+pub struct UpdateImagesArgs {
+    #[command(flatten)]
+    pub targets: LifecycleArgs,
+    /// Also install an image that was rolled back before
+    #[arg(long)]
+    pub retry: bool,
+    /// Do not ask before an update that may damage data
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+const UPDATE_IMAGES_HELP: &str = "\
+EXAMPLES
+  ctl get images               list the images that are behind their tags
+  ctl update-images shop       update all images of the project
+  ctl update-images shop/db    update one image, in all services that have it
+
+The release changes only digests, and no tag. Volumes that have `backup` are
+backed up first. The command ignores the schedule and `min_age` of `auto_update`.
+It fails if an image cannot be checked, or was rolled back before.";
+
+#[derive(Debug, ClapArgs)]
 pub struct StopArgs {
     #[command(flatten)]
     pub lifecycle: LifecycleArgs,

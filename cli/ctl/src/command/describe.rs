@@ -43,7 +43,7 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
         }
         Kind::Servers => server(name, &snapshot)?,
         Kind::Volumes => volume(name, &scope, &snapshot)?,
-        Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts | Kind::All => {
+        Kind::Events | Kind::Audit | Kind::Routes | Kind::Images | Kind::Alerts | Kind::All => {
             return Err(Failure::usage(
                 "only a project, service, task, job, run, node, server or volume can be described",
             ));

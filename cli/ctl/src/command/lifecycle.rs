@@ -22,12 +22,14 @@ pub async fn stop(session: &mut Session, args: &StopArgs) -> Result<Exit, Failur
     change(session, &args.lifecycle, LifecycleAction::Stop, args.message.as_deref().map(str::trim)).await
 }
 
-async fn change(
+/// The named services of each project; none if the whole project is named.
+type Targets = BTreeMap<String, Vec<String>>;
+
+/// Connects, and resolves the names.
+pub(super) async fn targets(
     session: &mut Session,
     args: &LifecycleArgs,
-    action: LifecycleAction,
-    message: Option<&str>,
-) -> Result<Exit, Failure> {
+) -> Result<(Client, v1::Snapshot, Targets), Failure> {
     let scope = manifest_loader::scope(session, &args.scope);
     if args.names.is_empty() && scope.project().is_none() {
         return Err(Failure::usage(
@@ -37,11 +39,21 @@ async fn change(
     }
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
-    let mut goals = Vec::new();
     let projects = by_project(super::logs::targets(&args.names, &scope, &snapshot)?)?;
     if args.output.format.is_some() && projects.len() > 1 {
         return Err(Failure::usage("--output supports only one project; run the command once for each project"));
     }
+    Ok((client, snapshot, projects))
+}
+
+async fn change(
+    session: &mut Session,
+    args: &LifecycleArgs,
+    action: LifecycleAction,
+    message: Option<&str>,
+) -> Result<Exit, Failure> {
+    let (client, snapshot, projects) = targets(session, args).await?;
+    let mut goals = Vec::new();
     for (project, names) in projects {
         if message.is_some() {
             check_servers(&client, &project).await?;
@@ -108,9 +120,8 @@ async fn check_servers(client: &Client, project: &str) -> Result<(), Failure> {
     }
 }
 
-/// The named services of each project; none if the whole project is named.
-fn by_project(targets: Vec<v1::LogTarget>) -> Result<BTreeMap<String, Vec<String>>, Failure> {
-    let mut projects: BTreeMap<String, Vec<String>> = BTreeMap::new();
+fn by_project(targets: Vec<v1::LogTarget>) -> Result<Targets, Failure> {
+    let mut projects = Targets::new();
     for v1::LogTarget { project, service, slot } in targets {
         if let Some(slot) = slot {
             return Err(Failure::usage(format!("`{service}.{slot}` is a single replica; specify the whole service")));

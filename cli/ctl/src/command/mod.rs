@@ -51,6 +51,7 @@ pub mod source;
 pub mod take_over;
 pub mod token;
 pub mod top;
+pub mod update_images;
 pub mod version;
 pub mod volume;
 pub mod why;

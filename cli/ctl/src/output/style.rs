@@ -25,9 +25,9 @@ pub const PALETTE: [Style; 6] = [
 pub fn of_state(state: &str) -> Style {
     match state {
         "ready" | "running" | "complete" | "healthy" | "in-use" | "leader" | "follower" | "unchanged" | "done"
-        | "succeeded" | "deployed" | "up-to-date" => GOOD,
+        | "succeeded" | "deployed" | "up-to-date" | "current" => GOOD,
         "failed" | "unhealthy" | "backing-off" | "lost" | "degraded" | "down" | "unreachable" | "rolled-back"
-        | "paused" | "unavailable" | "critical" | "firing" | "timed-out" | "missed" => BAD,
+        | "paused" | "unavailable" | "critical" | "firing" | "timed-out" | "missed" | "rejected" => BAD,
         "idle" | "sleeping" | "stopped" | "learner" | "superseded" | "waits" | "cancelled" | "" => PLAIN,
         _ => MOVING,
     }

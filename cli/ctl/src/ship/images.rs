@@ -188,6 +188,10 @@ impl Pinning<'_> {
                         Local::Own(own) if pull == PullPolicy::Missing && self.is_from_registry(service, image) => {
                             Local::Unsure(own)
                         }
+                        // The cluster may have the login that this machine lacks.
+                        Local::Own(own) if spec.users_of(image).any(|(_, it)| it.auto_update.is_some()) => {
+                            Local::Unsure(own)
+                        }
                         local => local,
                     }
                 } else {

@@ -7,7 +7,9 @@ use super::policy::ShipPolicy;
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
-use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, RELEASE_SOURCES};
+use proto::compat::versions::{
+    CONTENTS, DNS_ZONE, IMAGE_UPDATES, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, RELEASE_SOURCES,
+};
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::release_source::ReleaseSource;
@@ -266,9 +268,11 @@ async fn check_fields_are_known(
         service.update.rollback_on_errors || service.routes.iter().any(|route| route.error_percent.is_some())
     });
     let has_overlap = spec.services.values().any(|service| service.overlap_writers);
+    let has_auto_update = spec.services.values().any(|service| service.auto_update.is_some());
     let lacks_host = spec.services.values().flat_map(|service| &service.routes).any(proto::zone::is_automatic);
     // An older server may ignore that updates overlap: they only take longer.
     let what = match spec.clone().for_version(OVERLAP - 1).version() {
+        _ if has_auto_update && cluster.state_version < IMAGE_UPDATES => "`auto_update`",
         _ if has_overlap && cluster.state_version < OVERLAPPING_WRITERS => "`update.overlap`",
         _ if lacks_host && cluster.state_version < DNS_ZONE => "routes without a `host`",
         Some(needed) if has_error_keys && cluster.state_version < needed => "`error_threshold` and `on_errors`",

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::command::Command;
 use crate::model::Asker;
+use crate::model::images::ImageChange;
 use crate::state::State;
 use proto_model::compat::versions::CONSOLE;
 
@@ -31,6 +32,7 @@ pub(super) fn project_of(command: &Command) -> Option<&ProjectName> {
         Command::DeleteService { service }
         | Command::ScaleService { service, .. }
         | Command::SteerRollout { service, .. } => Some(&service.project),
+        Command::ChangeImages { change } if let ImageChange::Update { project, .. } = &**change => Some(project),
         _ => None,
     }
 }

@@ -1,4 +1,5 @@
-//! Decides whether a change begins with canary steps. An apply does, and a restart begins unfinished steps again.
+//! Decides whether a change begins with canary steps. An apply and an image update do, and a restart begins unfinished
+//! steps again.
 
 use proto_model::id::ProjectName;
 use proto_model::load::Answers;
@@ -13,10 +14,8 @@ use crate::state::State;
 pub(super) fn begin(state: &mut State, before: &State, project: &ProjectName, origin: &Origin) -> Vec<String> {
     let mut notices = Vec::new();
     let is_restart = matches!(origin, Origin::Restarted { .. });
-    for old in before
-        .services_of(project)
-        .filter(|old| *origin == Origin::Applied || is_restart && old.open_canary().is_some())
-    {
+    let is_change = matches!(origin, Origin::Applied | Origin::ImagesUpdated { .. });
+    for old in before.services_of(project).filter(|old| is_change || is_restart && old.open_canary().is_some()) {
         let Some(new) = state.service(&old.key).filter(|new| is_new_version(old, new)).cloned() else { continue };
         let (Some(spec), Some(mut rollout)) = (new.spec.canary.clone(), new.rollout.clone()) else { continue };
         let (name, unproven) = (&new.key.service, unproven(state, old, &new));

@@ -83,6 +83,7 @@ pub(super) fn configure(state: &mut State, lost_after_ms: Option<u64>, auto_reba
     state.settings = ClusterSettings {
         lost_after_ms: lost_after_ms.unwrap_or(before.lost_after_ms),
         auto_rebalance: auto_rebalance.unwrap_or(before.auto_rebalance),
+        ..before
     };
     done(state, state.settings != before)
 }

@@ -37,8 +37,10 @@ mod identity;
 #[cfg(test)]
 mod identity_tests;
 mod image;
+mod image_records;
 #[cfg(test)]
 mod image_tests;
+mod image_updates;
 mod incidents;
 #[cfg(test)]
 mod issuer_tests;
@@ -242,6 +244,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             outcome
         }
         Command::ChangePreview { parent, change } => preview::change(state, parent, change),
+        Command::ChangeImages { change } => image_updates::change(state, change),
         Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),
         Command::ChangeCopies { change } => volume::change_copies(state, change, follower::create),

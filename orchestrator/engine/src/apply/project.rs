@@ -17,7 +17,7 @@ use super::{
 use crate::admission;
 use crate::command::{ApplyContext, Omitted};
 use crate::model::{Deletion, EventKind, Origin, Project, Service, Volume};
-use crate::notice::{NOTICES_KEPT, Notices};
+use crate::notice::{NOTICES_KEPT, NoticeKind, Notices};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
 use crate::words::first_few;
@@ -59,6 +59,7 @@ pub(super) fn put(
         None => leftovers.with_kept(&mut notices),
     };
     image::carry_over_pins(state, present.as_deref(), &mut whole);
+    notices.add(NoticeKind::Information, super::image_records::keep_updates(state, present.as_deref(), &mut whole));
     let writers = leftovers.second_writers();
     if !writers.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(writers));

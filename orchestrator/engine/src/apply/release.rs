@@ -46,9 +46,9 @@ pub(super) fn problems(
     problems
 }
 
-/// A restart changes no mounts.
+/// A restart and an image update change no mounts.
 fn may_change_data(state: &State, origin: &Origin) -> bool {
-    state.has_inventories() && !matches!(origin, Origin::Restarted { .. })
+    state.has_inventories() && !matches!(origin, Origin::Restarted { .. } | Origin::ImagesUpdated { .. })
 }
 
 /// Validates a complete spec and stores it as a new release, unless it equals the current one.
@@ -315,7 +315,11 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     }
     let creation = if state.version >= PROJECT_CREATION { (state.wall, state.next_task) } else { Default::default() };
     let (created_at, first_task) = present.map_or(creation, |p| (p.created_at, p.first_task));
+    let (images, update_backups) =
+        present.map(|p| super::image_records::carried_over(state, p, &releases)).unwrap_or_default();
     let project = Project {
+        images,
+        update_backups,
         name: name.clone(),
         uid: present.map_or(state.uid(), |p| p.uid),
         created_at,

@@ -21,6 +21,9 @@ pub(super) fn inherited(
     origin: &Origin,
 ) -> (Option<ReleaseSource>, ServiceSources) {
     let (based_on, only_service) = match origin {
+        Origin::ImagesUpdated { .. } if let Some(last) = present.releases.last() => {
+            return (last.main_source().cloned(), last.service_sources.clone());
+        }
         Origin::RolledBack { to, .. } | Origin::ProjectUndone { to } => (*to, None),
         Origin::Undone { service, to } => (*to, Some(service)),
         Origin::Scaled { service, .. } => (present.release, Some(service)),

@@ -39,6 +39,7 @@ fn content(command: &Command) -> u64 {
         | Command::GrantVolume { .. }
         | Command::ChangeCopies { .. }
         | Command::ChangePreview { .. }
+        | Command::ChangeImages { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
         // The digest of a password is salted.
         Command::ChangeSettings { project, change: SettingsChange::PutLogin { registry, login } } => {

@@ -6,7 +6,7 @@ use proto_model::states::ReleaseOutcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{copy_policies, release};
+use super::{copy_policies, image_records, release};
 use crate::model::project::restore_service;
 use crate::model::{Origin, Project, Release, Service};
 use crate::notice::{NoticeKind, Notices};
@@ -46,6 +46,7 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
     notices.add(NoticeKind::Information, skips.then(|| describe(name, release, before)));
     notices.add(NoticeKind::Information, earlier_secrets(name, &service.spec, before));
     notices.add(NoticeKind::AboutData, copy_policies::notices(state, project, &spec, &origin));
+    notices.add(NoticeKind::AboutData, image_records::undo_notice(state, project, release.number, &spec));
     release::admit_and_put(state, Some(project), spec, origin, &mut notices)
 }
 
@@ -90,6 +91,7 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
     let mut all = Notices::default();
     all.add(NoticeKind::Information, notices);
     all.add(NoticeKind::AboutData, copy_policies::notices(state, &project, &spec, &origin));
+    all.add(NoticeKind::AboutData, image_records::undo_notice(state, &project, release.number, &spec));
     release::admit_and_put(state, Some(&project), spec, origin, &mut all)
 }
 

@@ -12,6 +12,7 @@ pub mod event;
 pub mod export;
 pub mod gateway;
 pub mod identity;
+pub mod images;
 pub mod incident;
 pub mod issuer;
 pub mod job;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::images::{ImageRecord, UpdateBackup};
 use super::is_default;
 use super::service::volumes_used;
 
@@ -40,6 +41,12 @@ pub struct Project {
     /// Hashes of the notices that came with the last applied release, and need not be repeated. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub known_notices: BTreeSet<u64>,
+    /// By the names of images in the kept releases. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub images: BTreeMap<String, Arc<ImageRecord>>,
+    /// Oldest first. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub update_backups: Vec<Arc<UpdateBackup>>,
     /// When the present release was applied.
     pub applied_at: Wall,
     /// Last revision that changed it.
@@ -108,6 +115,10 @@ pub enum Origin {
     /// An operator restored all services from an earlier release. Since version 11.
     ProjectUndone {
         to: u64,
+    },
+    /// These image names got newer digests. Since version 13.
+    ImagesUpdated {
+        images: BTreeSet<String>,
     },
     /// A failed release was rolled back automatically.
     RolledBack {
@@ -180,6 +191,15 @@ impl Project {
     pub fn before_pruning(&self, number: u64) -> Option<&Release> {
         let [.., earlier, present] = &self.releases[..] else { return None };
         (present.number == number && !present.pruned.is_empty()).then_some(earlier)
+    }
+
+    /// The backups that may be needed after a return from release `of` to release `to`, newest first: that from before
+    /// the first image update that it takes away, and those of the failed attempts before it, which may have done damage.
+    pub fn backups_before_updates(&self, to: u64, of: u64) -> Vec<&UpdateBackup> {
+        let all = self.update_backups.iter().map(|backup| &**backup);
+        let Some(first) = all.clone().find(|it| to < it.release && it.release <= of) else { return Vec::new() };
+        let earlier = all.rev().filter(|it| it.release < first.release && !it.images.is_disjoint(&first.images));
+        [first].into_iter().chain(earlier.take_while(|it| it.is_reverted)).collect()
     }
 
     /// The present release's volumes.

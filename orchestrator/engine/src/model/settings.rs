@@ -10,10 +10,13 @@ pub struct ClusterSettings {
     pub lost_after_ms: u64,
     /// Tasks move to every node that joins, returns or is activated, not only to one that returns empty.
     pub auto_rebalance: bool,
+    /// Registries are asked for newer images once a day. `None`, as after an upgrade, is off. Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_checks: Option<bool>,
 }
 
 impl Default for ClusterSettings {
     fn default() -> Self {
-        ClusterSettings { lost_after_ms: LEASE_MS, auto_rebalance: false }
+        ClusterSettings { lost_after_ms: LEASE_MS, auto_rebalance: false, image_checks: None }
     }
 }

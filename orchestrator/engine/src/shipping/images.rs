@@ -1,6 +1,6 @@
 //! Image pinning: a release keeps the image that its tag first resolved to.
 //!
-//! Only an apply changes the image: when a build, load or pull has moved the tag on the service's nodes, or when
+//! Besides an image update, only an apply changes the image: when a build, load or pull has moved the tag on the service's nodes, or when
 //! `pull_policy: always` finds a new digest in the registry. Pure. Called by `api` and `images`.
 
 use proto_model::id::{NodeId, ServiceKey, TaskId};
@@ -45,6 +45,9 @@ pub struct ImageCandidates {
     pub tags_may_be_stale: bool,
     /// The digest that `ctl pull` has fetched for the project since its last release.
     pub pulled: Option<String>,
+    /// The digest that the project's image updates have chosen. No tag on a node overrules it: that may be older whatever
+    /// its date, or too young, or rejected.
+    pub updated: Option<String>,
 }
 
 // === impl PinnedImage ===
@@ -86,7 +89,7 @@ impl ImageCandidates {
             let in_registry = self.in_registry.as_ref().map(|d| PinnedImage { id: String::new(), digest: d.clone() });
             return in_registry.or_else(|| self.present.clone());
         }
-        if let Some(digest) = self.pulled.clone() {
+        if let Some(digest) = self.pulled.clone().or(self.updated.clone()) {
             return Some(PinnedImage { id: String::new(), digest });
         }
         let newest = self.named.iter().max_by_key(|seen| (seen.created_ms, &seen.id));

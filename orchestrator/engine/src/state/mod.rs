@@ -43,6 +43,7 @@ use super::model::clocks::Clocks;
 use super::model::copies::BackupTarget;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
+use super::model::images::ImageChecks;
 use super::model::job::JobRecord;
 use super::model::lineage::Lineage;
 use super::model::preview::{Preview, PreviewPolicy};
@@ -122,6 +123,7 @@ pub struct State {
     /// another caller has got that caller's name.
     pub(crate) deleted_by: OrdMap<ProjectName, Option<String>>,
     pub(crate) clocks: Clocks,
+    pub(crate) image_checks: ImageChecks,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -155,6 +157,10 @@ impl State {
     }
     pub fn alerts(&self) -> &Alerts {
         &self.alerts
+    }
+
+    pub fn image_checks(&self) -> &ImageChecks {
+        &self.image_checks
     }
 
     pub fn exports(&self) -> impl Iterator<Item = (&String, &Arc<StoredExport>)> {

@@ -18,6 +18,7 @@ use crate::model::clocks::Clocks;
 use crate::model::copies::BackupTarget;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
+use crate::model::images::ImageChecks;
 use crate::model::job::JobRecord;
 use crate::model::lineage::Lineage;
 use crate::model::preview::{Preview, PreviewPolicy};
@@ -109,6 +110,8 @@ pub(super) struct StoredState {
     lineage: Arc<Lineage>,
     #[serde(default, skip_serializing_if = "is_default")]
     clocks: Clocks,
+    #[serde(default, skip_serializing_if = "is_default")]
+    image_checks: ImageChecks,
 }
 
 impl StoredState {
@@ -125,8 +128,7 @@ macro_rules! with_shared_fields {
             address_cooldowns, clients, next_task, authority, tokens, identities, revoked_nodes, recovery, audit,
             servers, removed_servers, sealing, gateway, settings, removed_nodes, inventories, volume_grants,
             artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews,
-            clocks,
-            lineage, deleted_by)
+            clocks, lineage, deleted_by, image_checks)
     };
     ($from:ident, $to:ident { $($own:ident),+ }, $($shared:ident),+) => {
         $to { $($own,)+ $($shared: $from.$shared),+ }

@@ -8,6 +8,7 @@ mod clocks;
 mod exports;
 mod grouping;
 mod hosts;
+mod image_summary;
 mod origins;
 mod restore;
 mod rises;
@@ -27,6 +28,7 @@ use orchestrator_engine::model::Alert;
 use orchestrator_engine::state::State;
 
 pub use grouping::UNGROUPED_MAX;
+pub use image_summary::{SUMMARY_EVERY_MS, SUMMARY_LINES_MAX, SUMMARY_PROJECTS_MAX, image_summary};
 pub use rises::rises;
 pub use timing::{RESOLVED_AFTER_MS, STEPS_MAX, is_ending, is_listed, state_of, steps};
 

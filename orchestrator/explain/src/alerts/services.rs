@@ -14,6 +14,7 @@ use crate::{Next, crashes, failed_requests, incidents, lost, ports};
 use orchestrator_engine::model::{Origin, Project, Release, RolloutState, Service, Task};
 use orchestrator_engine::placement::slot_set::SlotSet;
 use orchestrator_engine::state::State;
+use orchestrator_engine::words::{first_few, restore_advice};
 
 /// Longer than the minute for which one burst of load keeps a service at its limit.
 const AT_LIMIT_MS: u64 = 120_000;
@@ -154,10 +155,17 @@ fn port(state: &State, service: &Service) -> Option<Trouble> {
     Some(((PortTaken, Warning, PATIENT_MS), format!("cannot publish port {}", problem.port.published)))
 }
 
-/// It lasts until a later release has been rolled out, or the file of the one that runs is applied.
+/// It lasts until a later release has been rolled out, or the file of the one that runs is applied. An image update
+/// ends only the alert of an update of the same images.
 fn rolled_back(state: &State, project: &Project, moment: &Moment) -> Option<Condition> {
-    let is_decided = |release: &&Release| match release.origin {
+    let failed = project.releases.iter().rev().find_map(|release| project.numbered(release.rollback_of()?));
+    let failed_images = match failed.map(|release| &release.origin) {
+        Some(Origin::ImagesUpdated { images }) => Some(images),
+        _ => None,
+    };
+    let is_decided = |release: &&Release| match &release.origin {
         Origin::Scaled { .. } | Origin::Restarted { .. } | Origin::ServiceDeleted { .. } => false,
+        Origin::ImagesUpdated { images } if !failed_images.is_some_and(|failed| failed.is_subset(images)) => false,
         Origin::RolledBack { .. } => true,
         _ => !state
             .services_of(&project.name)
@@ -175,7 +183,15 @@ fn rolled_back(state: &State, project: &Project, moment: &Moment) -> Option<Cond
         Some((format!("it failed {when}: {cause}"), next))
     });
     let own = "the failed release is not retried; correct the app or its Compose file, and apply again";
-    let (told, next) = of_outage.unwrap_or_else(|| (cause.clone(), own.to_owned()));
+    let (told, mut next) = of_outage.unwrap_or_else(|| (cause.clone(), own.to_owned()));
+    if let Some(images) = failed_images {
+        let (images, list) = (first_few(images, 2), command!("ctl get images -p {}", name));
+        next = format!("the newer image of {images} is not installed automatically again; see `{list}`");
+    }
+    // First, because a long text is cut.
+    if let Some(advice) = restore_advice(project, *to, *of, moment.wall) {
+        next = format!("no data was restored; if the newer image has damaged it, {advice}. Otherwise, {next}");
+    }
     let words = Words {
         summary: format!(
             "{} of {name} failed and was rolled back to {}",

@@ -17,6 +17,7 @@ mod sample_data;
 mod sample_exports;
 mod sample_git;
 mod sample_hosts;
+mod sample_images;
 mod sample_isolation;
 mod sample_maintenance;
 mod sample_pools;

@@ -10,10 +10,10 @@ use tonic::{Code, Status};
 
 use crate::access::CallContext;
 use crate::api::Api;
-use crate::api::pull::PULL_WITHIN;
 use crate::copies::Progress;
 use crate::engine::copies::Group;
 use crate::engine::model::{ArtifactKey, Service, Task};
+use crate::switchboard::call::PULL_WITHIN;
 use crate::switchboard::call::SILENCE_MAX;
 
 /// Fails if `to` cannot get an image of a service that runs now.

@@ -13,7 +13,7 @@ use crate::engine::model::service::{Service, volumes_used};
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 52] = [
+const WORDS: [(&str, &str); 53] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -60,6 +60,7 @@ const WORDS: [(&str, &str); 52] = [
     ("scale", "x-wherry.scale"),
     ("canary", "x-wherry.update.canary"),
     ("canary.manual", "x-wherry.update.canary.promote (manual)"),
+    ("auto_update", "x-wherry.auto_update"),
     ("affinity", "x-wherry.placement"),
     ("discovery", "x-wherry.discovery"),
     ("shared_storage", "x-wherry.shared_storage"),

@@ -93,6 +93,7 @@ pub(super) fn admit(
     if problems.is_empty() {
         copies::notices::of(state, &spec, &mut notices);
         notices.add(NoticeKind::SettingIgnored, schedules::without_node(&spec, state));
+        notices.add(NoticeKind::SettingIgnored, schedules::without_registry(&spec));
         notices.add(NoticeKind::SettingIgnored, scaling::notice(&spec, state));
         notices.add(NoticeKind::SettingIgnored, scaling::ignored_keys(&spec, state));
         notices.add(NoticeKind::Advice, discovery::notice(&spec, state));

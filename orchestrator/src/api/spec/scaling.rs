@@ -4,7 +4,7 @@ use proto::compat::versions::GUARDED_BACKENDS;
 use proto::id::{ServiceKey, ServiceName};
 use proto::image_name::is_data_image;
 use proto::node::{FEATURE_CLIENT_ERRORS, FEATURE_LOAD, FEATURE_MONITORS};
-use proto::spec::{ProjectSpec, RestartPolicy, ServiceSpec, overlap_problems};
+use proto::spec::{ProjectSpec, RestartPolicy, ServiceSpec, auto_update_problems, overlap_problems};
 
 use crate::engine::State;
 use crate::engine::outcome::FieldProblem;
@@ -16,10 +16,9 @@ pub(super) fn check(spec: &ProjectSpec, state: &State) -> Vec<FieldProblem> {
         Some(FieldProblem { field: format!("services.{name}.x-wherry.update"), message, hint })
     };
     let of_canaries = spec.services.iter().filter(|(_, service)| service.canary.is_some()).filter_map(problem);
-    let of_overlap = overlap_problems(spec).into_iter();
-    let of_overlap =
-        of_overlap.map(|found| FieldProblem { field: found.field(), message: found.message, hint: found.hint });
-    of_canaries.chain(of_overlap).collect()
+    let shared = overlap_problems(spec).into_iter().chain(auto_update_problems(spec));
+    let shared = shared.map(|found| FieldProblem { field: found.field(), message: found.message, hint: found.hint });
+    of_canaries.chain(shared).collect()
 }
 
 /// For new services that look like a bot or a scheduler, which Compose never runs twice: they have a `container_name`,

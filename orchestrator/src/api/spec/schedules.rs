@@ -1,4 +1,4 @@
-//! Checks a project's jobs and the copies of its volumes, for programs that do not come through the Compose loader.
+//! Checks a project's jobs, copies and update schedules, for programs that do not come through the Compose loader.
 
 use proto::spec::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOKS_MAX, CopyPolicy, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, MAX_PAUSE_MS,
@@ -18,7 +18,10 @@ pub(super) fn check(spec: &ProjectSpec) -> Vec<v1::FieldProblem> {
         .filter_map(|(name, s)| Some((format!("project.services.{name}.job"), of_service(spec, s)?)));
     let copies =
         spec.copies.iter().filter_map(|(key, policy)| Some((format!("project.copies.{key:.80}"), of_copies(policy)?)));
-    let own = jobs.chain(copies).map(|(path, message)| errors::problem(&path, &message, ""));
+    let updates = spec.services.iter().filter_map(|(name, service)| {
+        Some((format!("project.services.{name}.auto_update"), of_cron(&service.auto_update.as_ref()?.schedule)?))
+    });
+    let own = jobs.chain(copies).chain(updates).map(|(path, message)| errors::problem(&path, &message, ""));
     let shared = copy_problems(spec).into_iter();
     own.chain(
         shared.map(|p| v1::FieldProblem { field: p.field, ..errors::problem("project.copies", &p.message, &p.hint) }),
@@ -32,6 +35,14 @@ pub(super) fn without_node(spec: &ProjectSpec, state: &State) -> Vec<String> {
     let homeless = jobs.filter(|(_, job)| state.nodes().all(|node| check_eligible(job, node).is_err()));
     homeless
         .map(|(name, _)| format!("no node meets the constraints of the job `{name}`, so the job cannot run"))
+        .collect()
+}
+
+/// Only ctl finds out that an image is in no registry, and `ctl dev` may run the same file with a local image.
+pub(super) fn without_registry(spec: &ProjectSpec) -> Vec<String> {
+    let local = spec.services.iter().filter(|(_, it)| it.auto_update.is_some() && !it.container.image_id.is_empty());
+    local
+        .map(|(name, _)| format!("`auto_update` of `{name}` has no effect, because its image is in no registry"))
         .collect()
 }
 

@@ -162,3 +162,5 @@ pub const REVERTED_NODES: u32 = 13;
 pub const SYNC_STANDBY: u32 = 13;
 /// A backup ships PostgreSQL's write-ahead log, and can be restored to a time.
 pub const WAL_ARCHIVE: u32 = 13;
+/// Registries are checked for newer images, which `auto_update` installs. A rollback rejects the digests that it leaves.
+pub const IMAGE_UPDATES: u32 = 13;

@@ -71,6 +71,7 @@ fn of_replicas(service: &mut ServiceSpec) -> Vec<String> {
     said([
         (has_several || every_node, "it runs once"),
         (service.canary.take().is_some(), "it gets rolling updates"),
+        (service.auto_update.take().is_some(), "`auto_update` is ignored"),
         (take(&mut service.failover) != Default::default(), "`on_lost` and `lost_after` are ignored"),
         (!schedules.is_empty(), "its schedules are off"),
     ])

@@ -3,6 +3,8 @@
 //! Never knows YAML, the wire or Docker. `cli/manifest` lowers into it, admission judges it, the agent translates it.
 //! Rules of the keys: Compose Specification, sections 05 (services) to 09 (secrets).
 
+mod auto_update;
+mod auto_update_rules;
 mod connectivity;
 mod container;
 mod copies;
@@ -35,6 +37,8 @@ use crate::id::{BlobDigest, ProjectName, ServiceName};
 use crate::limits::DRAIN_DEFAULT_MS;
 use crate::route::Route;
 use crate::states::states;
+pub use auto_update::{AUTO_UPDATE_SCHEDULE_DEFAULT, AutoUpdate, MIN_AGE_DEFAULT_MS, MIN_AGE_MAX_MS};
+pub use auto_update_rules::{auto_update_problems, update_risk};
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
@@ -210,6 +214,8 @@ pub struct ServiceSpec {
     /// The APIs of other service registries that its tasks may call.
     #[serde(default, skip_serializing_if = "is_default")]
     pub discovery: BTreeSet<DiscoveryApi>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub auto_update: Option<AutoUpdate>,
 }
 
 impl ServiceSpec {
@@ -502,6 +508,7 @@ impl Default for ServiceSpec {
             job: None,
             scale: None,
             canary: None,
+            auto_update: None,
             affinity: Affinity::default(),
             discovery: BTreeSet::new(),
             failover: Failover::default(),

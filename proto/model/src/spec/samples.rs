@@ -281,6 +281,7 @@ pub fn service() -> ServiceSpec {
         drain_fixed: true,
         overlap_updates: true,
         overlap_writers: true,
+        auto_update: Some(super::AutoUpdate::default()),
         job: Some(job()),
         scale: Some(scale()),
         canary: Some(CanarySpec { steps: vec![10, 50], each_ms: 7, manual: true, reject_4xx: true }),

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::ProjectSpec;
 use crate::compat::versions::{
-    BUILD_INPUTS, FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, SYNC_STANDBY, WAL_ARCHIVE,
+    BUILD_INPUTS, FILE_TIMES, IMAGE_UPDATES, INCIDENTS, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, SYNC_STANDBY,
+    WAL_ARCHIVE,
 };
 
 /// The version that brought names of services with capitals and dots.
@@ -35,6 +36,7 @@ const ADDED: &[(&str, u32)] = &[
     ("copies.*.standby.sync", SYNC_STANDBY),
     ("directories", 11),
     ("services.*.affinity", 11),
+    ("services.*.auto_update", IMAGE_UPDATES),
     ("services.*.canary", 11),
     ("services.*.canary.each_ms", 11),
     ("services.*.canary.manual", 11),
@@ -181,6 +183,7 @@ mod tests {
         let written = written().to_string();
         let sources = [
             include_str!("mod.rs"),
+            include_str!("auto_update.rs"),
             include_str!("connectivity.rs"),
             include_str!("container.rs"),
             include_str!("failover.rs"),

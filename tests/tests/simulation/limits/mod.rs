@@ -3,6 +3,7 @@
 mod batches;
 mod followers;
 mod histories;
+mod images;
 mod incidents;
 mod jobs;
 mod lineage;

@@ -31,6 +31,7 @@ services:
   web:
     image: a
     x-wherry:
+      auto_update: {min_age: 1d}
       health: {grpc: {port: 80}}
       http: [{host: a.example.com, port: 443, scheme: passthrough}]
 ---

@@ -72,6 +72,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
         return Ok(Exit::Done);
     }
     let (client, program) = (Client::connect(&layout.api_socket()).await?, processes::program()?);
+    super::settings::mention_image_checks(session, &client).await;
     let missing = client.adoption().await.ok().filter(|adoption| adoption.paused).map(|adoption| adoption.missing);
     let nodes = args.uses.max(missing.as_ref().map_or(0, |nodes| u32::try_from(nodes.len()).unwrap_or(0)));
     let (kind, uses) = args.servers.map_or(("agent", nodes), |servers| ("server", servers - 1));

@@ -68,6 +68,7 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
     let client = make_context(session, &host, &name).await?;
     remember(session, &client, &host).await?;
     contexts.choose(&name)?;
+    super::settings::mention_image_checks(session, &client).await;
     session
         .terminal
         .line(&format!("the cluster on {destination} is ready; ctl now uses it by default, as context {name}"))?;

@@ -3,14 +3,29 @@
 use proto::v1;
 
 use crate::args::ClusterSettingsArgs;
+use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterSettingsArgs) -> Result<Exit, Failure> {
     let lost_after_ms = args.lost_after.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-    let request = v1::ConfigureClusterRequest { request: None, lost_after_ms, auto_rebalance: args.auto_rebalance };
+    let (auto_rebalance, image_checks) = (args.auto_rebalance, args.image_checks);
+    let request = v1::ConfigureClusterRequest { request: None, lost_after_ms, auto_rebalance, image_checks };
     let settings = session.client().await?.call(request).await?;
+    if image_checks.is_some() && settings.image_checks.is_none() {
+        let failure = Failure::refused("this cluster is too old for --image-checks, so that setting was ignored");
+        return Err(failure.hint("upgrade the cluster with `ctl cluster upgrade`"));
+    }
     session.terminal.line(&format!("lost-after      {}", proto::duration::age(settings.lost_after_ms)))?;
     session.terminal.line(&format!("auto-rebalance  {}", settings.auto_rebalance))?;
+    session.terminal.line(&format!("image-checks    {}", settings.image_checks.unwrap_or_default()))?;
     Ok(Exit::Done)
+}
+
+/// For `ctl cluster init`: the cluster contacts registries by itself, which its admin should know.
+pub async fn mention_image_checks(session: &mut Session, client: &Client) {
+    let settings = client.call(v1::ConfigureClusterRequest::default()).await;
+    let text = "once a day, the cluster asks the registries of your images whether they have newer ones; see `ctl get \
+        images`, or switch that off with `ctl cluster settings --image-checks false`";
+    session.terminal.notes(settings.is_ok_and(|settings| settings.image_checks == Some(true)).then_some(text));
 }

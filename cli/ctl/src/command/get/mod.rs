@@ -2,6 +2,7 @@
 
 mod alerts;
 pub mod audit;
+mod images;
 pub(super) mod routes;
 
 use proto::{command, v1};
@@ -30,6 +31,9 @@ struct Selection {
 }
 
 pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
+    if args.check && args.kind != Kind::Images {
+        return Err(Failure::usage("--check works only with `get images`").hint("remove the flag"));
+    }
     if args.kind == Kind::Events && args.after.is_none() {
         return super::events::run(session, &args.events()).await;
     }
@@ -46,6 +50,9 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
     }
     if args.kind == Kind::Alerts {
         return alerts::run(session, args).await;
+    }
+    if args.kind == Kind::Images {
+        return images::run(session, args).await;
     }
     if args.kind == Kind::Routes {
         return routes::list(session, args).await;
@@ -179,7 +186,9 @@ fn say_nothing(session: &mut Session, selection: &Selection) {
     let place = selection.scope.asked.as_ref().map(|p| format!(" in project {p}")).unwrap_or_default();
     let ctl = session.ctl();
     let next = match selection.kind {
-        Kind::Nodes | Kind::Servers | Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
+        Kind::Nodes | Kind::Servers | Kind::Events | Kind::Audit | Kind::Routes | Kind::Images | Kind::Alerts => {
+            String::new()
+        }
         Kind::Jobs => "; a Compose file defines jobs under `jobs`".to_owned(),
         Kind::Runs => format!("; start a run with `{ctl} run JOB`"),
         _ => format!("; apply a Compose file with `{ctl} apply`"),
@@ -200,6 +209,7 @@ fn kind_word(kind: Kind) -> &'static str {
         Kind::Events => "events",
         Kind::Audit => "audit",
         Kind::Routes => "routes",
+        Kind::Images => "images",
         Kind::Alerts => "alerts",
         Kind::All => "projects",
     }
@@ -251,7 +261,7 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
         }
         Kind::Events => snapshot.events.retain(|e| about(&e.subject, name)),
         // They are not in snapshots; their own modules list them.
-        Kind::Audit | Kind::Routes | Kind::Alerts => {}
+        Kind::Audit | Kind::Routes | Kind::Images | Kind::Alerts => {}
         Kind::All => {
             return Err(Failure::usage("`get all` does not accept a name").hint("filter the list with -p PROJECT"));
         }
@@ -336,7 +346,7 @@ fn tables(kind: Kind, s: &v1::Snapshot, wide: bool) -> Vec<Table> {
         Kind::Servers => vec![views::servers(s, wide)],
         Kind::Volumes => vec![views::volumes(s, wide)],
         Kind::Events => vec![views::events(s, wide)],
-        Kind::Audit | Kind::Routes | Kind::Alerts => Vec::new(),
+        Kind::Audit | Kind::Routes | Kind::Images | Kind::Alerts => Vec::new(),
         Kind::All => vec![
             views::projects(s),
             views::services(s, wide),
@@ -360,7 +370,7 @@ fn names(kind: Kind, s: &v1::Snapshot) -> Vec<String> {
         Kind::Servers => s.servers.iter().map(|s| s.id.clone()).collect(),
         Kind::Volumes => s.volumes.iter().map(volumes::title).collect(),
         Kind::Events => s.events.iter().map(|e| e.subject.clone()).collect(),
-        Kind::Audit | Kind::Routes | Kind::Alerts => Vec::new(),
+        Kind::Audit | Kind::Routes | Kind::Images | Kind::Alerts => Vec::new(),
     }
 }
 
@@ -379,7 +389,7 @@ fn structured(kind: Kind, s: &v1::Snapshot, form: DataFormat) -> String {
         Kind::Nodes => write(form, "NodeList", at, s.nodes.iter().map(json::Node::from).collect()),
         Kind::Servers => write(form, "ServerList", at, s.servers.iter().map(json::Server::from).collect()),
         Kind::Volumes => write(form, "VolumeList", at, s.volumes.iter().map(json::Volume::from).collect()),
-        Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
+        Kind::Audit | Kind::Routes | Kind::Images | Kind::Alerts => String::new(),
         Kind::Events => write(form, "EventList", at, s.events.iter().map(json::Event::from).collect()),
         Kind::All => {
             let projects = s.projects.iter().map(|p| json::Any::Project(Box::new(p.into())));

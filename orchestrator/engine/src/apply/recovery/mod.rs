@@ -28,6 +28,7 @@ use crate::command::Command;
 use crate::copies::origin::{self, EPOCHS_KEPT};
 use crate::lineage::COUNTER_MAX;
 use crate::model::gateway::GatewayState;
+use crate::model::images::ImageChange;
 use crate::model::network::task_hosts;
 use crate::model::{
     Brake, EventKind, EventSubject, FoundGateway, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep,
@@ -93,7 +94,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::StepLoad { .. }
             | Command::ChangeCopies { .. }
             | Command::ChangePreview { .. }
-    );
+    ) || matches!(command, Command::ChangeImages { change } if matches!(**change, ImageChange::Update { .. }));
     let why = if state.has_gone_back() {
         "the servers went back to an earlier state, and have not taken over the running containers yet; run `ctl \
          cluster adopt` first"
@@ -133,6 +134,8 @@ fn distrust_backup(state: &mut State) {
     state.tokens = only(&state.tokens, |token| matches!(token.grant, Grant::Program { .. }));
     super::source::pause_after_restore(state);
     super::preview::extend_after_restore(state);
+    // A tag may have left its digest and returned, and a digest may have been rejected. Each waits for `min_age` again.
+    state.image_checks.by_lookup.clear();
     // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.
     edit_all(&mut state.volumes, |volume| (volume.removing, volume.locked_until) = (false, None));
     // A node that has answered a question must answer it again.

@@ -16,6 +16,7 @@ mod agents;
 mod data;
 mod draw;
 mod followers;
+mod images;
 mod leader;
 mod members;
 mod predecessors;
@@ -60,6 +61,7 @@ const FIRST_WALL: Wall = Wall(1_700_000_000_000);
 type Topic = fn(&Draw<'_>) -> Command;
 
 const FOLLOWER_STEPS: usize = 24;
+const IMAGE_STEPS: usize = 40;
 
 const TOPICS: [Topic; 24] = [
     projects::put,
@@ -174,6 +176,7 @@ impl Simulated for CommandWorld {
             }
         }
         self.follow_database()?;
+        self.update_images()?;
         self.restart_replica().map(|()| 0)
     }
 
@@ -210,7 +213,7 @@ impl CommandWorld {
         Ok(())
     }
 
-    /// It comes last, and so meets whatever State the seed has led to.
+    /// It comes after the steps, and so meets whatever State the seed has led to.
     fn follow_database(&mut self) -> Result<(), String> {
         self.propose_all(followers::set_up())?;
         for _ in 0..FOLLOWER_STEPS {
@@ -219,6 +222,23 @@ impl CommandWorld {
             let commands = self.draw(followers::next);
             self.propose_all(commands)?;
         }
+        Ok(())
+    }
+
+    /// An update needs a pinned image and a check first, so these commands come in a row.
+    fn update_images(&mut self) -> Result<(), String> {
+        for _ in 0..IMAGE_STEPS {
+            self.pass_time();
+            match self.rng.range(0, 19) {
+                0 | 1 => self.lead().and_then(|()| self.report())?,
+                2 => self.make_up_about(projects::steer)?,
+                3 => self.make_up()?,
+                4 => self.deliver_late()?,
+                5 => self.mishap()?,
+                _ => self.make_up_about(images::change)?,
+            }
+        }
+        self.views.look(&self.state, &self.observer, self.now, self.wall);
         Ok(())
     }
 

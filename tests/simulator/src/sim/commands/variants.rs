@@ -5,6 +5,7 @@ use orchestrator::engine::model::console::{ConsoleChange, SignInProof};
 use orchestrator::engine::model::copies::{CopyChange, CopyKind, SwitchCause};
 use orchestrator::engine::model::export::ExportChange;
 use orchestrator::engine::model::gateway::GatewayChange;
+use orchestrator::engine::model::images::ImageChange;
 use orchestrator::engine::model::job::JobStep;
 use orchestrator::engine::model::preview::PreviewChange;
 use orchestrator::engine::model::source::{Ending, SourceChange};
@@ -55,6 +56,7 @@ impl Kind for Variant {
             all_of::<GatewayChange>,
             all_of::<Grant>,
             all_of::<Grantee>,
+            all_of::<ImageChange>,
             all_of::<JobStep>,
             all_of::<LifecycleAction>,
             all_of::<LoadStep>,
@@ -135,6 +137,7 @@ fn within(command: &Command) -> Vec<Variant> {
         Command::ChangeArtifact { change, .. } => vec![of(change)],
         Command::ChangeSettings { change, .. } => vec![of(change)],
         Command::ChangeExport { change, .. } => vec![of(change)],
+        Command::ChangeImages { change } => vec![of(change)],
         Command::ChangePreview { change, .. } => vec![of(change)],
         Command::ChangeSource { change, .. } => match &**change {
             SourceChange::End { ending, .. } => vec![of(change), of(ending)],

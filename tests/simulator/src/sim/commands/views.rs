@@ -9,7 +9,7 @@ use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
 use orchestrator::engine::shipping::{artifacts, images};
 use orchestrator::engine::{
-    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, copies, jobs, pools,
+    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, copies, image_updates, jobs, pools,
 };
 use orchestrator::explain::alerts::{self, Moment};
 use orchestrator::explain::route::{AllRoutes, route_verdict};
@@ -88,6 +88,10 @@ fn services(state: &State, observer: &Observer, now: Time, wall: Wall) {
 fn projects(state: &State, now: Time, wall: Wall) {
     for project in state.projects() {
         explain::project::why(state, &project.name, wall);
+        for used in image_updates::used_by(state, project) {
+            explain::images::status(state, &used, now, wall);
+            explain::images::risk(state, &used);
+        }
         explain::gateway_ports::notice(state, project.spec());
         copies::notices::of(state, project.spec(), &mut Default::default());
     }
@@ -150,6 +154,8 @@ fn cluster(state: &State, now: Time, wall: Wall) {
     }
     gateway::unknown_ports(state);
     jobs::next_look_ms(state, wall);
+    image_updates::due(state, now, wall);
+    alerts::image_summary(state, now, wall);
     rebalance::plan(state, None);
     dry_run::adoption(state);
     state.hash();

@@ -1,7 +1,9 @@
 //! A Compose file as the simulator edits it, and the ordinary commits that it draws.
 
 use proto::route::{Route, RouteScheme};
-use proto::spec::{Dependency, DependencyCondition, Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
+use proto::spec::{
+    AutoUpdate, Dependency, DependencyCondition, Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -11,6 +13,9 @@ use crate::sim::features::project::plain;
 use crate::sim::rng::Rng;
 
 pub const PROJECT: &str = "shop";
+/// Its service has `auto_update`, with this `min_age`.
+pub const UPDATED_IMAGE: &str = "stats:1";
+pub const MIN_AGE_MS: u64 = 30 * 3_600_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edit {
@@ -77,6 +82,8 @@ pub struct Service {
     /// Stays the same through a rename.
     pub identity: u64,
     pub image: String,
+    /// The one that the API has found for the image, if any.
+    pub digest: String,
     pub hosts: Vec<String>,
     /// The volume's name in Docker, and the target.
     pub mount: Option<(String, String)>,
@@ -110,8 +117,8 @@ impl Service {
                 .map(|at| format!("h{number}-{at}.test"))
                 .collect(),
             mount: rng.chance(if is_database { 600 } else { 200 }).then_some(volume),
-            needs: None,
             is_from_labels: rng.chance(250),
+            ..Service::default()
         }
     }
 }
@@ -208,6 +215,9 @@ impl File {
     fn service_spec(&self, service: &Service, mut spec: ServiceSpec) -> ServiceSpec {
         let container = Arc::make_mut(&mut spec.container);
         container.image.clone_from(&service.image);
+        container.image_digest.clone_from(&service.digest);
+        spec.auto_update =
+            (service.image == UPDATED_IMAGE).then(|| AutoUpdate { min_age_ms: MIN_AGE_MS, ..AutoUpdate::default() });
         container.mounts.extend(service.mount.clone().map(|(name, target)| {
             let source = MountSource::Volume { name, nocopy: false, subpath: None };
             Mount { source, target, read_only: false, selinux: None }

@@ -3,9 +3,12 @@
 //! # Flow
 //! A seed gives a `file`, whether the source prunes, and edits such as a rename or a mistyped mount. After each, either
 //! the source has stopped with its cause and nothing has changed, or the `promises` hold. A commit that stops or is
-//! rolled back is reverted. Hosts do not fail here; the other simulators cover that.
+//! rolled back is reverted. Hosts do not fail during these commits; the other simulators cover that.
+//!
+//! Then a second cluster gets automatic updates of its `images`, between pushes, undos and failovers.
 
 mod file;
+mod images;
 mod promises;
 
 use orchestrator::engine::command::{ApplyContext, Omitted};
@@ -27,6 +30,7 @@ use super::rng::Rng;
 use super::seen::{Kind, Seen};
 use super::trace::Trace;
 use file::{EDITS, Edit, File, PROJECT};
+use images::{IMAGE_OCCURRENCES, Image, Nights};
 use promises::running;
 
 const COMMITS: u64 = 8;
@@ -40,12 +44,14 @@ pub enum Occurrence {
     RolledBack,
     Leftover,
     StandIn,
+    Image(Image),
 }
 
 impl Kind for Occurrence {
     fn all() -> impl Iterator<Item = Self> {
         use Occurrence::*;
-        EDITS.map(Pushed).into_iter().chain([Deployed, Stopped, RolledBack, Leftover, StandIn])
+        let commits = EDITS.map(Pushed).into_iter().chain([Deployed, Stopped, RolledBack, Leftover, StandIn]);
+        commits.chain(IMAGE_OCCURRENCES.map(Image))
     }
 }
 
@@ -73,14 +79,14 @@ impl Simulated for CommitWorld {
     }
 
     fn live(&mut self) -> Result<u64, String> {
-        let mut cluster = Cluster::new(&Case::of(self.seed), &mut self.trace);
-        // Otherwise a replacement would be over between two checks.
-        cluster.is_slow = true;
-        let project = PROJECT.parse().expect("a name");
-        let mut team =
-            Team { cluster, project, prunes: prunes(self.seed), file: File::default(), seen: &mut self.seen };
-        let ended = team.work(&mut Rng::new(self.seed));
+        let (mut rng, mut team) = (Rng::new(self.seed), Team::new(self.seed, &mut self.trace, &mut self.seen));
+        let ended = team.work(&mut rng);
         (self.now, self.entries) = (team.cluster.now.0, team.cluster.state.revision().0);
+        ended?;
+        let mut nights = Nights::new(Team::new(self.seed, &mut self.trace, &mut self.seen), rng);
+        let ended = nights.pass();
+        self.now = nights.team.cluster.now.0;
+        self.entries += nights.team.cluster.state.revision().0;
         ended.map(|()| 0)
     }
 
@@ -106,12 +112,23 @@ struct Team<'a> {
     seen: &'a mut Seen<Occurrence>,
 }
 
-impl Team<'_> {
-    fn work(&mut self, rng: &mut Rng) -> Result<(), String> {
+impl<'a> Team<'a> {
+    fn new(seed: u64, trace: &'a mut Trace, seen: &'a mut Seen<Occurrence>) -> Team<'a> {
+        let mut cluster = Cluster::new(&Case::of(seed), trace);
+        // Otherwise a replacement would be over between two checks.
+        cluster.is_slow = true;
+        Team { cluster, project: PROJECT.parse().expect("a name"), prunes: prunes(seed), file: File::default(), seen }
+    }
+
+    fn add_source(&mut self) {
         let (digest, content) = (BlobDigest("9".repeat(64)), Content::Plain { bytes: Vec::new() });
         let settings = SourceSettings { prune: self.prunes, ..(*source_settings(&digest)).clone() }.into();
         self.cluster.commit(Command::PutBlob { digest, kind: BlobKind::Config, content });
         self.change(SourceChange::Put { settings, replace: false });
+    }
+
+    fn work(&mut self, rng: &mut Rng) -> Result<(), String> {
+        self.add_source();
         self.push(Edit::Add, File::draw(rng), 0)?;
         for number in 10..10 + COMMITS {
             let now = running(&self.cluster);

@@ -22,6 +22,8 @@ use crate::sim::trace::Trace;
 
 /// Its containers exit with an error at once.
 pub const BAD_IMAGE: &str = "app:bad";
+/// So do those of an image whose digest begins with this.
+pub const BAD_DIGEST: &str = "sha256:bad";
 /// The most steps that an agent takes for one task in a second.
 const TURNS: usize = 4;
 
@@ -234,7 +236,7 @@ fn turn(host: &mut Host, now: Time, wall: Wall, is_slow: bool) -> bool {
         let task =
             if let Action::Task { task, step: Step::Start { .. } } = &action { set.tasks.get(task) } else { None };
         let (Some(Effect::Started(id)), Some(task)) = (host.act(action, now, wall), task) else { continue };
-        if task.container.image == BAD_IMAGE {
+        if task.container.image == BAD_IMAGE || task.container.image_digest.starts_with(BAD_DIGEST) {
             host.docker.exit(&id, 1, wall);
         } else if exits(&task.container) && !task.container.labels.contains_key(proto::label::JOB) {
             // At once, because with `restart: "no"` a power cut would rightly leave it failed.

@@ -3,10 +3,11 @@
 use proto::id::ServiceName;
 use proto::route::Route;
 use proto::spec::{
-    BackupPolicy, CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, Cron, Dependency,
+    AutoUpdate, BackupPolicy, CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, Cron, Dependency,
     DependencyCondition, FailureAction, HealthCheck, HealthSpec, Hook, JobSchedule, JobSpec, Mount, MountSource,
     NetworkAttachment, OnLost, PortMode, PortSpec, Probe, ProjectSpec, Protocol, RestartPolicy, ScaleSpec, ServiceMode,
-    ServiceSpec, StandbyPolicy, SyncKind, UpdateOrder, UpdateSpec, copy_problems, overlap_problems,
+    ServiceSpec, StandbyPolicy, SyncKind, UpdateOrder, UpdateSpec, auto_update_problems, copy_problems,
+    overlap_problems,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -128,7 +129,16 @@ impl Edit {
             matches!(self.feature, Feature::Volume | Feature::Standby | Feature::HostPath | Feature::SharedStorage);
         service.overlap_writers |= writes && service.job.is_none() && self.one([false, true]);
         project.services.insert(name(self.service), service);
-        // This key and those for PostgreSQL give way, so that they keep no other feature out.
+        // All services have the same image, and so need the same setting.
+        if self.feature == Feature::Health {
+            let setting = self.one([None, Some(AutoUpdate::default()), Some(AutoUpdate::default())]);
+            let services = project.services.values_mut().filter(|service| service.job.is_none());
+            services.for_each(|service| service.auto_update.clone_from(&setting));
+        }
+        // These keys and those for PostgreSQL give way, so that they keep no other feature out.
+        if !auto_update_problems(&project).is_empty() {
+            project.services.values_mut().for_each(|service| service.auto_update = None);
+        }
         for refused in overlap_problems(&project) {
             project.services.get_mut(&refused.service)?.overlap_writers = false;
         }
