@@ -43,20 +43,20 @@ class Cluster:
         self.ctl(f"context add ada --server {os.environ['SERVER_ADDRESS']} --token-file token")
         self.environment["WHERRY_CONTEXT"] = "ada"
 
-    def attempt(self, words: str) -> subprocess.CompletedProcess[str]:
+    def attempt(self, words: str, typed: str = "") -> subprocess.CompletedProcess[str]:
         command = [self.program, *shlex.split(words)]
         return subprocess.run(
             command,
             cwd=self.home,
             env=self.environment,
-            input="",
+            input=typed,
             capture_output=True,
             text=True,
             timeout=2 * PATIENCE_S,
         )
 
-    def ctl(self, words: str) -> str:
-        done = self.attempt(words)
+    def ctl(self, words: str, typed: str = "") -> str:
+        done = self.attempt(words, typed)
         assert done.returncode == 0, f"ctl {words}\n{done.stdout}{done.stderr}"
         return done.stdout.strip()
 

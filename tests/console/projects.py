@@ -17,6 +17,7 @@ PAGES = {
     "/projects/shop": "shop",
     "/projects/shop/services": "shop",
     "/projects/shop/releases": "shop",
+    "/projects/shop/images": "shop",
     "/projects/shop/logs": "shop",
     "/projects/shop/variables": "shop",
     "/projects/shop/services/web": "web",

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from projects import MOTTO, PAGES, service
 from rest import Api, request, request_id
 
-ACTIONS = re.compile("^(Scale|Restart|Stop|Start|Undo|Drain|Activate|Connect|Run|Back up|Restore|Promote)")
+ACTIONS = re.compile("^(Scale|Restart|Stop|Start|Undo|Drain|Activate|Connect|Run|Back up|Restore|Promote|Check|Update)")
 
 
 def changes_to(project):

@@ -16,6 +16,7 @@ const ROUTES = [
   [PROJECT, "Control/GetSnapshot", () => import("./views/project.js")],
   [`${PROJECT}/services`, "Control/GetSnapshot", () => import("./views/services.js")],
   [`${PROJECT}/releases`, "Console/GetReleases", () => import("./views/releases.js")],
+  [`${PROJECT}/images`, "Projects/GetImages", () => import("./views/images.js")],
   [`${PROJECT}/logs`, "Control/Logs", () => import("./views/logs.js")],
   [`${PROJECT}/variables`, "Projects/GetSettings", () => import("./views/variables.js")],
   [SERVICE, "Control/GetSnapshot", () => import("./views/service.js")],

@@ -1,5 +1,4 @@
-// Asks before a long operation on volumes, and shows its progress. The cluster finishes it without this page. It has no
-// request id, so it is never sent twice.
+// Asks before a long operation, and shows its progress. It has no request id, so it is never sent twice.
 
 import { h, redraw } from "../core/dom.js";
 import { ctl, messageOf } from "../core/format.js";
@@ -11,6 +10,9 @@ import { aside, prose } from "../ui/text.js";
 import { sameInTerminal } from "./confirm.js";
 
 const STEPS_SHOWN = 6;
+const FINISHES_ALONE = "The cluster finishes this even if you close the tab.";
+
+/** @typedef {Partial<Api.CopyProgress> & {message: string}} Progress */
 
 /**
  * @typedef {object} Operation
@@ -19,11 +21,12 @@ const STEPS_SHOWN = 6;
  * @property {boolean} [isDisruptive]
  * @property {() => Child} body
  * @property {() => string} command Empty while the operation cannot be started.
- * @property {(signal: AbortSignal, receive: (progress: Api.CopyProgress) => void) => Promise<void>} start
+ * @property {(signal: AbortSignal, receive: (progress: Progress) => void) => Promise<void>} start
+ * @property {string} [meanwhile] Shown while it runs, instead of the promise that the cluster finishes it alone.
  * @property {() => string[]} [warningsAfterwards]
  */
 
-/** @typedef {{messages: Api.CopyProgress[], end?: {text: string, tone: Tone}}} Course */
+/** @typedef {{messages: Progress[], end?: {text: string, tone: Tone}}} Course */
 
 /**
  * The server's messages begin in lower case and have no full stop, as ctl prints them.
@@ -64,7 +67,7 @@ export function confirmOperation(operation) {
   });
 }
 
-/** @param {Operation} operation @param {Api.CopyProgress[]} messages @returns {Promise<{text: string, tone: Tone}>} */
+/** @param {Operation} operation @param {Progress[]} messages @returns {Promise<{text: string, tone: Tone}>} */
 async function follow(operation, messages) {
   try {
     await operation.start(new AbortController().signal, (progress) => {
@@ -92,14 +95,14 @@ function warningsOf({ warningsAfterwards }, { messages, end }) {
 function report(operation, course) {
   const { messages, end } = course;
   const steps = messages.filter(({ done, warning }) => !done && !warning).slice(-STEPS_SHOWN);
-  const kept = [...new Set(messages.flatMap(({ previous }) => previous))];
+  const kept = [...new Set(messages.flatMap(({ previous }) => previous ?? []))];
   return [
     h(
       "div",
       { role: "log", "aria-label": "Progress" },
       steps.map(({ message }) => aside(sentence(message))),
     ),
-    end ? notice(end.text, end.tone, "alert") : notice("The cluster finishes this even if you close the tab.", "busy"),
+    end ? notice(end.text, end.tone, "alert") : notice(operation.meanwhile ?? FINISHES_ALONE, "busy"),
     warningsOf(operation, course).map((text) => notice(text)),
     kept.map((name) => h("p", prose(`The replaced data is kept until you run \`${ctl("volume", "remove", name)}\`.`))),
   ];

@@ -4,10 +4,10 @@
 const STATES = {
   bad: `critical failed down host-down lost missing unavailable refused unhealthy backing-off silent timed-out`,
   warn: `warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown overridden
-    interrupted`,
+    interrupted rejected`,
   busy: `starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun
     building rolling-out seeding resetting`,
-  good: "running ready done complete succeeded in-use given up-to-date deployed",
+  good: "running ready done complete succeeded in-use given up-to-date deployed current",
   idle: "sleeping stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
 };
 const ORDER = /** @type {Tone[]} */ (Object.keys(STATES));

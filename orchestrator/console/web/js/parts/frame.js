@@ -46,6 +46,7 @@ export function projectFrame(snapshot, page, content) {
     tabs("Project", projectAddress(name), {
       Services: true,
       Releases: may("Console/GetReleases"),
+      Images: may("Projects/GetImages", name) && !project.preview_of,
       Logs: may("Control/Logs"),
       Variables: may("Projects/GetSettings", name),
     }),

@@ -27,10 +27,11 @@ export function readiness(services) {
   return `${figure(ready)} of ${count(replicas, "task")} ready`;
 }
 
-/** @param {Api.Snapshot} snapshot @param {Api.Project} project */
-export function projectCard(snapshot, project) {
+/** @param {Api.Snapshot} snapshot @param {Api.Project} project @param {Api.ImageStatus[]} images Of all projects. */
+export function projectCard(snapshot, project, images) {
   const services = worstFirst(servicesOf(snapshot, project.name));
   const more = services.length - SERVICES_MAX;
+  const behind = images.filter((image) => image.project === project.name && image.state === "behind").length;
   return h(
     "li.card.project",
     { key: project.name },
@@ -38,6 +39,7 @@ export function projectCard(snapshot, project) {
     h("div.chips", services.slice(0, SERVICES_MAX).map(serviceChip), more > 0 && h("small", `and ${more} more`)),
     h("small", readiness(services), ` · release ${project.release}, `, age(project.applied_at_unix_ms)),
     previewSummary(snapshot, project),
+    behind > 0 && h("small", link(`${projectAddress(project.name)}/images`, `${count(behind, "image")} behind`)),
   );
 }
 

@@ -6,6 +6,7 @@ import { count, fullName } from "../core/format.js";
 import { cluster, isOutage, now } from "../data/cluster.js";
 import { alerts, clusterProblems, gateway, RECENT_MS } from "../data/problems.js";
 import { query } from "../data/query.js";
+import { may } from "../data/session.js";
 import { isSettled, nodesByName, servicesOf, toneOf, topProjects, worstFirst } from "../data/states.js";
 import { hostMeters } from "../parts/meters.js";
 import { problemList } from "../parts/problems.js";
@@ -23,6 +24,10 @@ const INCIDENTS_MAX = 5;
 /** @param {Page} page @returns {View} */
 export function open({ signal }) {
   const releases = query("Console/GetReleases", { limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
+  // An older server does not list this call. Its failure is not shown, because the cards only hint at the images.
+  const images = may("Projects/GetImages")
+    ? query("Projects/GetImages", {}, signal, { everyMs: 60_000, followsChanges: false })
+    : undefined;
   const meters = hostMeters(signal);
   return (snapshot) => {
     const [projects, { nodes }] = [topProjects(snapshot), snapshot];
@@ -34,7 +39,7 @@ export function open({ signal }) {
     const sizes = [count(projects.length, "project"), count(nodes.length, "host"), readiness(services)];
     const cards = worstFirst(projects)
       .slice(0, PROJECTS_MAX)
-      .map((project) => projectCard(snapshot, project));
+      .map((project) => projectCard(snapshot, project, images?.value?.images ?? []));
     return [
       h("h1.unseen", "Overview"),
       h(

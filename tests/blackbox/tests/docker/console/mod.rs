@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::engine_kind::Engines;
 use tests_blackbox::docker::host::Host;
+use tests_blackbox::docker::registry::{PASSWORD, REGISTRY, Registry};
 use tests_blackbox::docker::{IMAGE, postgres};
 
 /// They have addresses for 5 000 tasks, and may all join from one address at once.
@@ -50,12 +51,17 @@ fn on_these_hosts(mut cluster: Cluster, selection: &str, more: &[(&str, String)]
     cluster.hosts[0].allow = "host-paths";
     let cluster = cluster.started();
     let server = &cluster.hosts[0];
+    let storage = server.engine.beside().join("registry").display().to_string();
+    let _registries = Vec::from_iter(cluster.hosts.iter().map(|host| Registry::on(host, &storage)));
     let variables = [
         ("SERVER_SOCKET", server.path("run/api.sock")),
         ("SERVER_ADDRESS", Cluster::address(0).to_string()),
         ("BACKUP_DIRECTORY", server.path("repository")),
         ("SERVER_PID", server.process("orchestrator").as_raw_nonzero().to_string()),
         ("IMAGE", IMAGE.to_owned()),
+        ("SERVER_ENGINE", server.engine.host()),
+        ("REGISTRY", REGISTRY.to_owned()),
+        ("REGISTRY_PASSWORD", PASSWORD.to_owned()),
     ];
     cluster.switch.enter(|| pytest(selection, &[&variables, more].concat()));
 }
