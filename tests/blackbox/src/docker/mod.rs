@@ -8,6 +8,7 @@
 //! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
 //! `snapshot` rolls hosts back and clones them, and `clock` gives them a wrong wall clock.
 //! `postgres` is a client of that database, and `commits` records what it has acknowledged.
+//! `publisher` is a registry whose tag moves, and which records what the hosts ask.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
 pub mod clock;
@@ -27,6 +28,7 @@ pub mod netns;
 pub mod postgres;
 pub mod private_engine;
 pub mod proxy;
+pub mod publisher;
 pub mod quorum;
 pub mod registry;
 pub mod snapshot;

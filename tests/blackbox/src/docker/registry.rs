@@ -8,7 +8,7 @@ use super::until_true;
 /// Of the user `ci`. In JSON, its base64 differs between the two alphabets.
 pub const PASSWORD: &str = "ab???cd";
 /// Made by `htpasswd -B`.
-const USERS: &str = "ci:$2y$04$UZwgsxpITr1aq5JzwbyueuBxq8PUqa1oktUvfolBSgVb2sEc7QBkK";
+pub(super) const USERS: &str = "ci:$2y$04$UZwgsxpITr1aq5JzwbyueuBxq8PUqa1oktUvfolBSgVb2sEc7QBkK";
 /// Engines accept plain HTTP only from the loopback address, so each host has a server of the same registry there.
 pub const REGISTRY: &str = "127.0.0.1:5000";
 

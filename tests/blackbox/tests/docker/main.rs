@@ -20,6 +20,7 @@ mod firewall;
 mod foreign_containers;
 mod gateway;
 mod hosts;
+mod image_updates;
 mod images;
 mod jobs;
 mod keys;
