@@ -78,11 +78,11 @@ fn requests(row: &Row) -> Vec<Vec<u8>> {
         // They change something, or reach only into a running container. `Copies` has tests with a real repository.
         "Renew" | "MakeChanges" | "Exec" | "Attach" | "CopyIn" | "CopyOut" | "PortForward" | "PutArtifact"
         | "Build" | "ImportBuild" | "PullImage" | "NotifySource" | "RunBackup" | "TestBackups" | "OpenTerminal"
-        | "WriteTerminal" | "BeginSignIn" | "SignIn" | "SignOut" => Vec::new(),
+        | "WriteTerminal" | "BeginSignIn" | "SignIn" | "SignOut" | "UpdateImages" => Vec::new(),
         "GetVersion" | "GetCaller" | "Check" | "Watch" | "ServerReflectionInfo" => vec![Vec::new()],
         "GetDeployment" | "GetChannels" | "GetExports" | "GetSources" | "GetPreviews" | "ListBackups"
         | "GetGateway" | "ListVolumes" | "PreviewUndo" | "GetReleases" | "GetBuildSecrets" | "SealVariable"
-        | "KeepArtifact" => named_or_not(&of_project),
+        | "KeepArtifact" | "GetImages" | "CheckImages" => named_or_not(&of_project),
         "GetSettings" => named_or_not(&|project| v1::GetSettingsRequest { project, pools: true }.encode_to_vec()),
         "GetSnapshot" | "WatchSnapshot" => {
             named_or_not(&|project| v1::GetSnapshotRequest { project, events: 1_000, tasks: None }.encode_to_vec())
