@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use proto::release_source::{ReleaseSource, is_commit};
 
+use crate::confinement;
+
 type Environment = BTreeMap<String, String>;
 
 /// CI systems check out a detached HEAD. These are their variables for the commit, and for its branch or tag.
@@ -78,6 +80,10 @@ pub fn committed(path: &Path) -> Option<Vec<u8>> {
 }
 
 fn output_of_git(root: &Path, env: &Environment, words: &[&str]) -> Option<Vec<u8>> {
+    // A repository's configuration can make Git run commands, and an assistant may have written it.
+    if confinement::is_on() {
+        return None;
+    }
     let mut command = Command::new("git");
     // Under sudo, a refreshed index would belong to root.
     command.args(words).current_dir(root).envs(env).env("GIT_OPTIONAL_LOCKS", "0").stdin(Stdio::null());
@@ -86,9 +92,14 @@ fn output_of_git(root: &Path, env: &Environment, words: &[&str]) -> Option<Vec<u
     command.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
 }
 
+/// A repository that an assistant may have written must not lead to the files of another.
+fn read_of(repository: &Path, file: &Path) -> Option<String> {
+    (confinement::allows(file) || !confinement::allows(repository)).then(|| std::fs::read_to_string(file).ok())?
+}
+
 /// In a linked working tree, `.git` is a file that names it.
 fn git_dir(root: &Path) -> PathBuf {
-    let link = std::fs::read_to_string(root.join(".git")).unwrap_or_default();
+    let link = read_of(root, &root.join(".git")).unwrap_or_default();
     root.join(link.trim().strip_prefix("gitdir: ").unwrap_or(".git"))
 }
 
@@ -105,7 +116,7 @@ fn from_git(root: &Path, env: &Environment) -> Option<ReleaseSource> {
 
 /// For a machine without Git, and for another user's checkout, in which Git runs nothing. Both are common in CI.
 fn from_files(root: &Path) -> Option<ReleaseSource> {
-    let read = |dir: &Path, name: &str| Some(std::fs::read_to_string(dir.join(name)).ok()?.trim().to_owned());
+    let read = |dir: &Path, name: &str| Some(read_of(root, &dir.join(name))?.trim().to_owned());
     let own = git_dir(root);
     let (head, common) = (read(&own, "HEAD")?, own.join(read(&own, "commondir").unwrap_or_default()));
     let Some(branch) = head.strip_prefix("ref: refs/heads/") else {

@@ -74,6 +74,19 @@ impl Contexts {
         }
     }
 
+    /// Fails unless a new context can get this name.
+    pub fn refuse_taken(&self, name: &str) -> Result<(), Failure> {
+        check(name)?;
+        if !self.file(name).exists() {
+            return Ok(());
+        }
+        let remove = command!("ctl context remove {}", name);
+        Err(Failure::refused(format!("context {name} already exists")).hint(format!(
+            "choose another --name. To replace the context, revoke its operator, which `ctl context list` shows, and \
+             run `{remove}`"
+        )))
+    }
+
     /// Joins the token's cluster. An existing context reuses its key, and so remains the same operator.
     pub async fn join(&self, name: &str, servers: Vec<String>, token: &JoinToken) -> Result<StoredIdentity, Failure> {
         check(name)?;

@@ -33,8 +33,13 @@ pub fn name(env: &BTreeMap<String, String>, taken: &[&str]) -> Option<String> {
     let variables = ["SUDO_USER", "DOAS_USER", "USER", "LOGNAME", "USERNAME"];
     let user = variables.iter().filter_map(|name| env.get(*name)).find(|user| !user.is_empty())?.to_lowercase();
     let parts = user.split(|c: char| !c.is_ascii_alphanumeric()).filter(|part| !part.is_empty());
-    let plain = Vec::from_iter(parts).join("-");
-    let mut names = [plain.clone()].into_iter().chain((2..taken.len() + 2).map(|number| format!("{plain}-{number}")));
+    free(&Vec::from_iter(parts).join("-"), taken)
+}
+
+/// `plain`, with a number if that is `taken`. `None` if that is no operator's name.
+pub fn free(plain: &str, taken: &[&str]) -> Option<String> {
+    let mut names =
+        [plain.to_owned()].into_iter().chain((2..taken.len() + 2).map(|number| format!("{plain}-{number}")));
     names.find(|name| !taken.contains(&name.as_str())).filter(|name| name.parse::<OperatorName>().is_ok())
 }
 

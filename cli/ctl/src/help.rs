@@ -27,7 +27,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
     ("Data and backups", &["volume", "backup", "secret", "registry"]),
     ("HTTPS and monitoring", &["gateway", "alert", "export"]),
     ("Hosts", &["cluster", "node", "server", "rebalance", "doctor"]),
-    ("Access", &["context", "token", "operator", "permission", "quota"]),
+    ("Access", &["context", "token", "operator", "permission", "quota", "mcp"]),
     ("Other", &["completion", "schema", "version"]),
 ];
 

@@ -16,6 +16,8 @@ pub mod command;
 mod command_reference;
 pub mod complete;
 mod compose_search;
+mod confined_builds;
+mod confinement;
 pub mod context;
 #[cfg(target_os = "linux")]
 pub mod dev;
@@ -27,6 +29,7 @@ pub mod host;
 pub mod host_report;
 mod leading_options;
 pub mod manifest_loader;
+pub mod manual;
 pub mod moment;
 pub mod name;
 pub mod notice;
@@ -267,6 +270,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ContextCommand::List(list) => command::context::list(session, list.output),
             ContextCommand::Remove(name) => command::context::remove(session, &name.name),
         },
+        Command::Mcp(args) => Box::pin(command::mcp::run(session, args)).await,
         Command::Dns(args) => match &args.command {
             DnsCommand::Lookup(lookup) => command::dns::lookup(session, lookup).await,
         },

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use compose::{CommittedEnv, Disk, Input, LoadOptions, Loaded, Problem, ReadError, Sources, Stored};
+use compose::{CommittedEnv, Input, LoadOptions, Loaded, Problem, ReadError, Sources, Stored};
 use proto::id::ProjectName;
 use proto::limits::MANIFEST_MAX_BYTES;
 use proto::v1;
@@ -15,6 +15,7 @@ use proto::v1;
 use crate::args::{InProject, ManifestArgs};
 use crate::checkout;
 use crate::client::Client;
+use crate::confinement::{self, Disk};
 use crate::exit::Failure;
 use crate::name::{Scope, plural};
 use crate::notice::NoticeKind;
@@ -45,6 +46,7 @@ impl Sources for Checkout {
     fn committed(&self, path: &Path) -> Option<Vec<u8>> {
         match self.stored()?.committed_env {
             CommittedEnv::Ignored => None,
+            CommittedEnv::AskGit if !confinement::allows(path) => None,
             CommittedEnv::AskGit => checkout::committed(path).filter(|bytes| bytes.len() <= MANIFEST_MAX_BYTES),
             CommittedEnv::Always => Disk.read(path, MANIFEST_MAX_BYTES).ok(),
         }
@@ -159,7 +161,8 @@ impl Manifest {
 
 /// Connects to the cluster, and loads the manifest with its stored variables.
 pub async fn connect(session: &Session, args: &ManifestArgs) -> Result<(Loaded, Client), Failure> {
-    Box::pin(Manifest::read(session, args)?.connect(session)).await
+    let (mut loaded, client) = Box::pin(Manifest::read(session, args)?.connect(session)).await?;
+    confinement::confine(&mut loaded).map(|()| (loaded, client))
 }
 
 /// An older cluster has none.

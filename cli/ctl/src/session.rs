@@ -103,6 +103,12 @@ impl Session {
         self.env.get("WHERRY_API").is_some_and(|servers| !servers.is_empty()) || matches!(self.context(), Ok(Some(_)))
     }
 
+    /// The addresses of the selected context, if there is one.
+    pub fn server_addresses(&self) -> Vec<String> {
+        let kept = self.context().ok().flatten().and_then(|name| Contexts::of(&self.places).kept(&name).ok());
+        kept.and_then(|kept| kept.remote().ok()).map(|remote| remote.addresses()).unwrap_or_default()
+    }
+
     /// The selected context, or the default one if no context, socket or dev cluster is given.
     fn context(&self) -> Result<Option<String>, Failure> {
         let from_environment = |name: &str, value: &str| self.env.get(name).is_some_and(|v| v == value);

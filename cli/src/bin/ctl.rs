@@ -31,6 +31,7 @@ fn main() -> ExitCode {
     const STACK_BYTES: usize = 8 << 20;
 
     proto::version::set_commit(env!("WHERRY_COMMIT"));
+    cli_ctl::manual::register(include_bytes!(concat!(env!("OUT_DIR"), "/manual.gz")));
     let run = || cli_ctl::main(std::env::args_os().collect());
     if cfg!(windows)
         && let Ok(thread) = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run)

@@ -131,6 +131,8 @@ fn the_site_has_a_search_the_schema_and_the_repositorys_address() {
     assert_eq!(read("wherry.schema.json"), compose::schema());
     let line = "https://example.test/ada/wherry/releases/latest/download/install.sh";
     assert_has(&read("guides/laptop.html"), &[line, "searchbar", "!OWNER"]);
+    assert_has(&read("guides/laptop.md"), &[line]);
+    assert_has(&read("llms.txt"), &["](SKILL.md)", "## Keep data", "- [Backups](guides/backups.md): save volumes"]);
 
     let project = tempfile::tempdir().expect("a directory");
     std::fs::write(project.path().join("wherry.schema.json"), "{}").expect("writes");

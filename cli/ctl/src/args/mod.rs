@@ -15,6 +15,7 @@ mod gateway;
 mod host;
 mod maintenance;
 mod manifest;
+mod mcp;
 mod options;
 mod preview;
 mod project;
@@ -47,6 +48,7 @@ pub use gateway::*;
 pub use host::*;
 pub use maintenance::*;
 pub use manifest::*;
+pub use mcp::*;
 pub use options::*;
 pub use preview::*;
 pub use project::*;
@@ -195,6 +197,8 @@ pub enum Command {
     Doctor(DoctorArgs),
     /// Manage contexts (saved connections to remote clusters)
     Context(ContextArgs),
+    /// Give a coding assistant tools to inspect and deploy, with rights of its own
+    Mcp(McpArgs),
     /// Look up names in the cluster's DNS
     Dns(DnsArgs),
     /// Print a shell completion script

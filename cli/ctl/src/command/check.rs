@@ -70,7 +70,8 @@ pub async fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failur
         None => args.manifest.clone(),
     };
     let options = manifest_loader::options(session, &manifest)?;
-    let checked = compose::check(&options, &Checkout::if_reachable(session, &options).await);
+    let mut checked = compose::check(&options, &Checkout::if_reachable(session, &options).await);
+    checked.loaded.iter_mut().try_for_each(crate::confinement::confine)?;
     let conditions = checked.loaded.as_ref().map(conditions::of).unwrap_or_default();
     let now_ms = crate::time::now_ms();
     let schedules = checked.loaded.as_ref().map(|loaded| timetable::of(&loaded.spec, now_ms)).unwrap_or_default();

@@ -186,5 +186,9 @@ pub(super) fn confirm(session: &mut Session, question: &str, otherwise: &str) ->
 
 /// Like `confirm`, but a refusal ends the command.
 pub(super) fn agree(session: &mut Session, yes: bool, question: &str) -> Result<(), Failure> {
+    if crate::confinement::is_on() {
+        let why = format!("nothing was changed, because a person must answer this: {question}");
+        return Err(Failure::refused(why).hint("ask the user to do this with ctl in a terminal"));
+    }
     if yes || confirm(session, question, "nothing was changed")? { Ok(()) } else { Err(Failure::refused("")) }
 }

@@ -28,6 +28,7 @@ mod incidents;
 pub mod lifecycle;
 pub mod logs;
 pub mod man_pages;
+pub mod mcp;
 mod neighbours;
 pub mod node;
 mod node_disks;

@@ -336,7 +336,9 @@ async fn on_this_machine(
     // A node gets no proxies: it is on another network, and must not learn their passwords.
     let mut args = docker_config(session).proxy_arguments(&local.endpoint);
     // BuildKit reads these names in any case, and gives a step both spellings.
-    args.retain(|name, _| !build.spec.args.keys().any(|own| own.eq_ignore_ascii_case(name)));
+    args.retain(|name, _| {
+        shipment.policy.passes_proxies && !build.spec.args.keys().any(|own| own.eq_ignore_ascii_case(name))
+    });
     args.extend(build.spec.args.clone());
     let spec = BuildSpec { platform, args, ..build.spec.clone() };
     let Some(preview) = preview else {

@@ -105,10 +105,10 @@ fn context(cluster: &Deployment, whole: &Loaded, partial: bool) -> v1::ApplyProj
     v1::ApplyProjectRequest { partial, leftovers, variables_revision, ..Default::default() }
 }
 
-/// For a source: fails for the first notice so far that stops it, or else returns its warnings.
+/// For a source or an assistant: fails for the first notice so far that stops it, or else returns its warnings.
 fn judge_notices(session: &Session, policy: ShipPolicy<'_>) -> Result<Vec<String>, Failure> {
     let that = |choice| {
-        let noticed = session.terminal.noticed.iter().filter(|_| policy.is_unattended);
+        let noticed = session.terminal.noticed.iter().filter(|_| policy.stops_in_doubt);
         noticed.filter(move |(kind, _)| kind.unattended(policy.is_strict) == choice).map(|(_, text)| text.clone())
     };
     match that(Unattended::Stop).next() {

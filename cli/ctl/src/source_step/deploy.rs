@@ -14,7 +14,7 @@ use proto::{command, v1};
 
 use super::jail::of_node;
 use super::surprises::{self, Checkout};
-use super::{build_secrets, confine, needs, routes};
+use super::{build_secrets, needs, routes};
 use crate::args::{ManifestArgs, ShipArgs, Waiting};
 use crate::bare_dockerfile;
 use crate::client::Client;
@@ -151,7 +151,7 @@ async fn apply(
             (manifest_loader::Checkout(Some(stored)).load(&options).map_err(explain)?, project.clone(), None)
         }
     };
-    confine::builds(&mut loaded, &owner)?;
+    crate::confined_builds::all(&mut loaded, &owner, "a Git source")?;
     surprises::judge(&mut session.terminal, &loaded, &owner, checkout, step.is_strict)?;
     Box::pin(build_secrets::fill(client, project, &mut loaded)).await?;
     let directories = step.directory_modes.iter().map(|text| directory_mode(text)).collect::<Result<_, _>>();

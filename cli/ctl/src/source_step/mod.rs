@@ -5,7 +5,6 @@
 
 mod build_secrets;
 mod checkout;
-mod confine;
 mod deploy;
 mod git;
 mod jail;

@@ -37,6 +37,7 @@ fn main() -> ExitCode {
         Some(Program::Ctl) | None => {
             #[cfg(target_os = "linux")]
             cli_ctl::dev::embedded::register(&embedded::ServerAndAgent);
+            cli_ctl::manual::register(include_bytes!(concat!(env!("OUT_DIR"), "/manual.gz")));
             cli_ctl::main(words)
         }
     }

@@ -19,7 +19,6 @@ use proto::{v1, web_ports};
 
 pub(super) use choices::default_file;
 
-use super::confine;
 use super::surprises::{self, Checkout};
 use crate::args::ManifestArgs;
 use crate::client::Client;
@@ -186,7 +185,9 @@ fn problems_of(loaded: &mut Loaded, project: &ProjectName, checkout: &Checkout, 
     all.extend(
         surprises::not_fetched(loaded, checkout).into_iter().filter(|(kind, _)| stops(*kind)).map(|(_, it)| it.message),
     );
-    all.extend(confine::builds(loaded, project).err().map(|failure| super::in_one_line(&failure)));
+    all.extend(
+        crate::confined_builds::all(loaded, project, "a Git source").err().map(|failure| super::in_one_line(&failure)),
+    );
     all
 }
 

@@ -1,4 +1,4 @@
-//! Holds the builds of a Git source to what a deployer may do.
+//! Holds the builds of a Git source, or of a coding assistant, to what a deployer may do.
 //!
 //! The image's names need no rule here: on a node, a build gets only a temporary name in its project's repository.
 
@@ -14,11 +14,11 @@ use crate::exit::Failure;
 const FRONTENDS: [&str; 2] = ["docker/dockerfile", "docker/dockerfile-upstream"];
 
 /// `owner` is the project, or the group of previews, whose cache they use.
-pub(super) fn builds(loaded: &mut Loaded, owner: &ProjectName) -> Result<(), Failure> {
+pub fn all(loaded: &mut Loaded, owner: &ProjectName, whose: &str) -> Result<(), Failure> {
     let mut refused = Vec::new();
     for (service, build) in &mut loaded.builds {
         let what = confine(build, owner).err();
-        refused.extend(what.map(|what| format!("service {service}: the build of a Git source may not use {what}")));
+        refused.extend(what.map(|what| format!("service {service}: the build of {whose} may not use {what}")));
     }
     let Some((first, others)) = refused.split_first() else { return Ok(()) };
     Err(Failure::refused(first)
