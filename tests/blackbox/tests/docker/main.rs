@@ -1,6 +1,7 @@
 //! The tests that run the programs on real Docker Engines, as root: one file or folder for each promise.
 //! `make test` sets up what they need.
 
+mod assistant;
 mod bad_entry;
 mod bad_release;
 mod bad_update;
