@@ -59,8 +59,8 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches};
 use proto::command;
 use proto::v1::LifecycleAction;
 
@@ -96,8 +96,9 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
         Ok(words) => words,
         Err(failure) => return refuse(failure),
     };
-    let args = match Args::try_parse_from(&words) {
-        Ok(args) => args,
+    let parsed = Args::command().try_get_matches_from(&words);
+    let (args, result) = match parsed.and_then(|all| Ok((Args::from_arg_matches(&all)?, args::results::asked(&all)))) {
+        Ok(parsed) => parsed,
         Err(error) => match unknown::explain(&words, error) {
             Ok(failure) => return refuse(failure),
             Err(error) => return usage(&with_grouped_help(&words, error)),
@@ -108,6 +109,9 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
         Err(error) => return refuse(Failure::refused(format!("ctl cannot start: {error}"))),
     };
     let exit = match Session::of_process(args.target.clone()) {
+        Ok(mut session) if let Some(result) = &result => {
+            runtime.block_on(Box::pin(run_for_result(&mut session, &args.command, result)))
+        }
         Ok(mut session) => runtime.block_on(Box::pin(run_and_report(&mut session, &args.command))),
         Err(failure) => {
             report(&mut Terminal::of_process(), &failure);
@@ -134,6 +138,18 @@ pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     let ended = run(session, command).await;
     ended.unwrap_or_else(|failure| {
         wait::report::failure(&mut session.terminal, command, &failure);
+        report(&mut session.terminal, &failure);
+        failure.exit
+    })
+}
+
+/// The same for a command whose `-o` comes from `args::results`.
+async fn run_for_result(session: &mut Session, command: &Command, result: &args::results::AskedResult) -> Exit {
+    (session.terminal.collected, session.terminal.out_is_terminal) = (Some(String::new()), false);
+    let ended = Box::pin(run(session, command)).await;
+    let output = session.terminal.collected.take().unwrap_or_default();
+    wait::report::result(&mut session.terminal, result, &output, &ended);
+    ended.unwrap_or_else(|failure| {
         report(&mut session.terminal, &failure);
         failure.exit
     })

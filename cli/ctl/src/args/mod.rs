@@ -22,6 +22,7 @@ mod project;
 mod query;
 mod quota;
 mod recovery;
+pub mod results;
 mod service;
 mod source;
 mod task;
@@ -64,7 +65,7 @@ pub use volume::*;
 #[derive(Debug, Parser)]
 #[command(name = "ctl", version = proto::version::text(), max_term_width = 100)]
 #[command(after_help = TOP_HELP, arg_required_else_help = true)]
-#[command(subcommand_help_heading = "Commands")]
+#[command(subcommand_help_heading = "Commands", mut_subcommands = results::add_option)]
 pub struct Args {
     #[command(flatten)]
     pub target: Target,

@@ -50,6 +50,8 @@ pub struct Terminal {
     pub brevity: notices::Brevity,
     /// Stdout is kept for one document, so all else that is printed goes to stderr.
     pub is_diverted: bool,
+    /// If set, it gets what is printed instead of stdout, for a document.
+    pub collected: Option<String>,
 }
 
 impl std::fmt::Debug for Terminal {
@@ -95,6 +97,7 @@ impl Terminal {
             noticed: Vec::new(),
             brevity: Default::default(),
             is_diverted: false,
+            collected: None,
             out: Box::new(anstream::AutoStream::auto(io::stdout())),
             err: Box::new(anstream::AutoStream::auto(io::stderr())),
         }
@@ -127,12 +130,20 @@ impl Terminal {
             noticed: Vec::new(),
             brevity: Default::default(),
             is_diverted: false,
+            collected: None,
         }
     }
 
     /// Writes to stdout and flushes.
     pub fn print(&mut self, text: &str) -> io::Result<()> {
-        if self.is_diverted {
+        if let Some(collected) = &mut self.collected {
+            collected.extend(anstream::adapter::strip_str(text));
+            // A question may follow, which refers to it.
+            if self.can_ask {
+                self.say_inline(text);
+            }
+            return Ok(());
+        } else if self.is_diverted {
             self.say_inline(text);
             return Ok(());
         }

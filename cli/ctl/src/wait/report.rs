@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::WaitOutcome;
 use super::readiness::{Trouble, WaitGoal};
+use crate::args::results::AskedResult;
 use crate::args::{
     BackupArgs, BackupCommand, Command, DataFormat, Format, RolloutCommand, SourceArgs, SourceCommand, Waiting,
 };
@@ -88,7 +89,27 @@ fn add_outcome(document: &mut Value, ended: &WaitOutcome) {
 
 /// Prints a failure as a document, if one was asked for and none was printed.
 pub fn failure(terminal: &mut Terminal, command: &Command, failure: &Failure) {
-    let Some(format) = format_of(command).filter(|_| !terminal.has_printed) else { return };
+    if let Some(format) = format_of(command).filter(|_| !terminal.has_printed) {
+        error(terminal, format, failure);
+    }
+}
+
+/// The document of a command that has none of its own. `output` is what it would have printed.
+pub fn result(terminal: &mut Terminal, asked: &AskedResult, output: &str, ended: &Result<Exit, Failure>) {
+    let state = match ended.as_ref().map_or_else(|failure| failure.exit, |exit| *exit) {
+        // With output, something has been changed.
+        _ if let (Err(failure), "") = (ended, output) => return error(terminal, asked.format, failure),
+        Exit::Done => asked.success,
+        Exit::Refused | Exit::RolledBack => "failed",
+        _ => "unknown",
+    };
+    let (results, reason) = (Vec::from_iter(output.lines()), ended.as_ref().err().map_or("", |it| &it.message));
+    let document = json!({"kind": "Result", "name": asked.name, "state": state, "reason": reason, "results": results});
+    // The exit code tells of the outcome in any case.
+    let _ = terminal.print(&asked.format.render(&document));
+}
+
+fn error(terminal: &mut Terminal, format: DataFormat, failure: &Failure) {
     let state = match failure.exit {
         Exit::Unreachable => "unreachable",
         Exit::TimedOut => "unknown",
