@@ -75,7 +75,7 @@ pub fn committed(path: &Path) -> Option<Vec<u8>> {
     }
     // Without Git, the index must do. An entry has the length of its path, the path, and a zero.
     let entry = [&u16::try_from(name.len()).ok()?.to_be_bytes(), name.as_bytes(), &[0]].concat();
-    let index = std::fs::read(git_dir(root).join("index")).ok()?;
+    let index = std::fs::read(Some(git_dir(root).join("index")).filter(|index| may_read(root, index))?).ok()?;
     index.windows(entry.len()).any(|part| part == entry).then(|| std::fs::read(&path).ok())?
 }
 
@@ -93,8 +93,12 @@ fn output_of_git(root: &Path, env: &Environment, words: &[&str]) -> Option<Vec<u
 }
 
 /// A repository that an assistant may have written must not lead to the files of another.
+fn may_read(repository: &Path, file: &Path) -> bool {
+    confinement::allows(file) || !confinement::allows(repository)
+}
+
 fn read_of(repository: &Path, file: &Path) -> Option<String> {
-    (confinement::allows(file) || !confinement::allows(repository)).then(|| std::fs::read_to_string(file).ok())?
+    may_read(repository, file).then(|| std::fs::read_to_string(file).ok())?
 }
 
 /// In a linked working tree, `.git` is a file that names it.

@@ -51,7 +51,15 @@ fn document(tool: &Tool, ended: &Ended) -> String {
         }
         compact = Some(Value::Object(fields));
     }
-    let whole = compact.as_ref().map_or_else(|| ended.out.trim_end().to_owned(), Value::to_string);
+    let mut whole = compact.as_ref().map_or_else(|| ended.out.trim_end().to_owned(), Value::to_string);
+    if tool.name == "status" && whole.len() > OUTPUT_MAX_BYTES {
+        // The cut must not hide the services that are in trouble.
+        let mut rows = Vec::from_iter(whole.lines());
+        rows.sort_by_key(|row| {
+            row.split("  ").any(|cell| cell.trim() == proto::states::ServiceState::Running.as_str())
+        });
+        whole = rows.join("\n");
+    }
     let shown =
         if tool.kind == ToolKind::ReadsLog { end(&whole, OUTPUT_MAX_BYTES) } else { start(&whole, OUTPUT_MAX_BYTES) };
     let is_cut = shown.len() < whole.len();

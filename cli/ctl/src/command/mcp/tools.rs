@@ -152,7 +152,7 @@ pub(super) const TOOLS: &[Tool] = &[
         kind: ToolKind::Plans,
         command: "plan --output=json",
         parameters: &[FILES, AS_PROJECT, ENV_FILES, PROFILES],
-        trusted: &["project", "present_release", "changed"],
+        trusted: &["project", "present_release", "changed", "unplaced"],
         narrow: "the user can run `ctl plan`",
     },
     Tool {
@@ -211,6 +211,10 @@ impl Tool {
     pub(super) fn words(&self, arguments: &Value) -> Result<Vec<String>, String> {
         if !arguments.is_object() && !arguments.is_null() {
             return Err("the arguments must be an object".to_owned());
+        }
+        let of_service = arguments["service"].as_str().and_then(|name| name.split_once('/'));
+        if of_service.zip(arguments["project"].as_str()).is_some_and(|((own, _), project)| own != project) {
+            return Err("`service` belongs to another project than `project`".to_owned());
         }
         let names = Vec::from_iter(self.parameters.iter().map(|parameter| parameter.name));
         if let Some(other) = arguments.as_object().into_iter().flat_map(Map::keys).find(|it| !names.contains(&&***it)) {
