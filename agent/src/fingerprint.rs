@@ -25,6 +25,8 @@ pub struct Advertised {
     pub is_server_host: bool,
     /// The volumes are real, so they can be copied.
     pub can_copy: bool,
+    /// The node is a dev cluster's.
+    pub deletes_at_once: bool,
     pub has_restic: bool,
     pub has_unusable_restic: bool,
     pub routes: Vec<Cidr>,
@@ -82,6 +84,8 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_SYNC.to_owned()));
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_SOURCES.to_owned()));
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_WAL.to_owned()));
+    features.extend(advertised.can_copy.then(|| proto::node::FEATURE_SET_ASIDE.to_owned()));
+    features.extend(advertised.deletes_at_once.then(|| proto::node::FEATURE_DELETES_AT_ONCE.to_owned()));
     features.extend(advertised.has_restic.then(|| proto::node::FEATURE_RESTIC.to_owned()));
     features.extend(advertised.has_unusable_restic.then(|| proto::node::FEATURE_RESTIC_UNUSABLE.to_owned()));
     features

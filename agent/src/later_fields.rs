@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 /// JSON pointers, in which `*` stands for every key or index.
 const LATER: &[&str] = &[
     "/gateway/middleware_fingerprints",
+    "/keep_removed_as",
     "/services/*/1/network/maintenance",
     "/tasks/*/container/mounts/*/source/image/image_id",
     "/tasks/*/data_checks/*/is_reverted",

@@ -383,6 +383,7 @@ mod tests {
             forwards: Vec::new(),
             verdicts: Default::default(),
             remove_volumes: Vec::new(),
+            keep_removed_as: Default::default(),
             asked_data: Default::default(),
             hold_volumes: Default::default(),
         };

@@ -96,6 +96,7 @@ pub fn empty_set() -> AssignmentSet {
         forwards: Vec::new(),
         verdicts: BTreeMap::new(),
         remove_volumes: Vec::new(),
+        keep_removed_as: Default::default(),
         asked_data: Default::default(),
         hold_volumes: Default::default(),
     }

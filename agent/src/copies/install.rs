@@ -1,4 +1,4 @@
-//! Makes a mirror's copies the content of volumes.
+//! Makes a mirror's copies, or volumes that were set aside, the content of volumes.
 //!
 //! # Guarantees
 //! Before anything moves, a journal records the identity of each new directory. It travels from the mirror through the
@@ -29,6 +29,28 @@ struct Journal {
     generation: u64,
     /// By the directory's name in the mirror.
     moves: BTreeMap<String, Move>,
+    /// In a recovery, these take the place of `dir`: the directories of the volumes that were set aside, by name.
+    #[serde(default)]
+    set_aside: BTreeMap<String, PathBuf>,
+}
+
+impl Journal {
+    async fn begin(volumes: &dyn Volumes, mirror: &Mirror, step: &InstallStep) -> Result<Journal> {
+        let (moves, mut set_aside) = (BTreeMap::new(), BTreeMap::new());
+        if !step.from_volumes {
+            let WholeCopy { dir, generation } = mirror.whole_copy(step.generation).await?;
+            return Ok(Journal { dir, generation, moves, set_aside });
+        }
+        for TargetVolume { from, .. } in &step.volumes {
+            set_aside.insert(from.clone(), volumes.open_idle(from, None).await?);
+        }
+        mirror.clear().await?;
+        Ok(Journal { dir: PathBuf::new(), generation: step.generation, moves, set_aside })
+    }
+
+    fn source(&self, from: &str) -> PathBuf {
+        self.set_aside.get(from).cloned().unwrap_or_else(|| self.dir.join(from))
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -80,11 +102,13 @@ async fn attempt(
     step: &InstallStep,
     caller: Caller,
 ) -> Result<Vec<String>> {
-    let (WholeCopy { dir, generation }, moves) = match load(mirror.install_journal()).await? {
-        Some(Journal { dir, generation, moves }) => (WholeCopy { dir, generation }.at_least(step.generation)?, moves),
-        None => (mirror.whole_copy(step.generation).await?, BTreeMap::new()),
+    let journal = match load(mirror.install_journal()).await? {
+        Some(journal) => journal,
+        None => Journal::begin(volumes, mirror, step).await?,
     };
-    let mut install = Install { volumes, node, mirror, journal: Journal { dir, generation, moves } };
+    let generation = journal.generation;
+    WholeCopy { dir: journal.dir.clone(), generation }.at_least(step.generation)?;
+    let mut install = Install { volumes, node, mirror, journal };
     let (mut planned, mut previous) = (Vec::new(), Vec::new());
     let mark = Mark::new(mirror.name(), generation, &step.volumes);
     let has_begun = marks.list()?.contains(&mark);
@@ -105,6 +129,10 @@ async fn attempt(
             }
             return Err(cause);
         }
+    }
+    // While the mark is there, because an emptied volume that stayed could be recovered over its own data.
+    for name in install.journal.set_aside.keys() {
+        volumes.remove(node, name).await?;
     }
     change_marks(marks, UnfinishedInstalls::remove_covered_by, mark).await?;
     for (_, one) in planned {
@@ -180,7 +208,7 @@ impl Install<'_> {
             Some(planned) if has_begun => planned.clone(),
             Some(planned) => Move { old, ..planned.clone() },
             None => {
-                let original = DirectoryId::of(&self.journal.dir.join(from)).ok_or_else(|| {
+                let original = DirectoryId::of(&self.journal.source(from)).ok_or_else(|| {
                     problem(format!(
                         "the data that was copied to this node does not contain volume `{from}`; repeat the operation"
                     ))
@@ -215,7 +243,7 @@ impl Install<'_> {
             swap::exchange(&kept, &self.volumes.open_idle(name, Some(labels)).await?)?;
             return swap::sync(kept).await;
         }
-        let source = self.journal.dir.join(from);
+        let source = self.journal.source(from);
         if DirectoryId::of(&source) != Some(planned.original) {
             return Err(problem(format!(
                 "the new data for Docker volume `{name}` is missing on this node; repeat the operation"
@@ -243,7 +271,7 @@ impl Install<'_> {
     }
 
     async fn undo(&self, TargetVolume { from, docker_name: name, .. }: &TargetVolume) -> Result<()> {
-        let (planned, source) = (&self.journal.moves[from], self.journal.dir.join(from));
+        let (planned, source) = (&self.journal.moves[from], self.journal.source(from));
         let changed = || problem(format!("another program changed Docker volume `{name}` or its previous content"));
         let present = self.volumes.find(name).await?.and_then(|dir| DirectoryId::of(&dir));
         if present == planned.old {

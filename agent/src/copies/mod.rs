@@ -94,6 +94,9 @@ impl Copies {
             }
             Step::Install(step) => {
                 let mirror = storage.open(&name, Purpose::Install, cancel).await?;
+                if step.from_volumes {
+                    mirror.claim(&owner).await?;
+                }
                 Box::pin(follower::promote(&*context.runtime, &mirror)).await?;
                 let installed = install::install(&context.runtime, &marks, node, &mirror, &step).await;
                 let previous = installed.inspect_err(|_| self.install_failed.notify_one())?;

@@ -40,7 +40,9 @@ impl Mark {
 
     pub fn step(&self) -> InstallStep {
         let target = |(docker_name, (from, labels))| TargetVolume { from, docker_name, labels };
-        InstallStep { volumes: self.volumes.clone().into_iter().map(target).collect(), generation: self.generation }
+        let volumes = self.volumes.clone().into_iter().map(target).collect();
+        // The journal says where the content comes from.
+        InstallStep { volumes, generation: self.generation, from_volumes: false }
     }
 }
 

@@ -340,7 +340,16 @@ pub trait ContainerRuntime: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Removes a named volume. An absent volume is Ok; one in use is `Conflict`.
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError>;
-    /// The same for a volume that `hold_volumes` may be protecting for this node.
+    /// The same, but its content moves into a new volume, which gets a holder.
+    async fn set_volume_aside(
+        &self,
+        _: &Identity,
+        _name: &str,
+        _: &proto::assignment::KeptVolume,
+    ) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Precondition { cause: "this node's volumes are simulated".to_owned() })
+    }
+    /// Like `remove_volume`, for a volume that `hold_volumes` may be protecting for this node.
     async fn remove_held_volume(&self, _: NodeId, name: &str) -> Result<(), RuntimeError> {
         self.remove_volume(name).await
     }

@@ -274,8 +274,8 @@ impl Session {
 pub fn nothing_of(set: &AssignmentSet) -> AssignmentSet {
     let stop = |task: &Assignment| Assignment { desired: Desired::Stop, drain_ms: 0, drain_max_ms: 0, ..task.clone() };
     let tasks = set.tasks.iter().map(|(id, task)| (*id, stop(task))).collect();
-    let (asked_data, hold_volumes) = Default::default();
-    AssignmentSet { tasks, forwards: Vec::new(), remove_volumes: Vec::new(), asked_data, hold_volumes, ..set.clone() }
+    let (forwards, remove_volumes, keep_removed_as, asked_data, hold_volumes) = Default::default();
+    AssignmentSet { tasks, forwards, remove_volumes, keep_removed_as, asked_data, hold_volumes, ..set.clone() }
 }
 
 /// Converts a gRPC error: `Removed` if its metadata says that the node was removed, else `otherwise`.

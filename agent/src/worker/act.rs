@@ -58,7 +58,11 @@ impl Worker {
                 tokio::spawn(async move {
                     // Its holder goes first. The set does not list it any more.
                     let released = runtime.hold_volumes(&Identity::of(&set), &set.hold_volumes).await;
-                    let result = match (runtime.remove_volume(&name).await, released) {
+                    let removed = match set.keep_removed_as.get(&name) {
+                        Some(kept_as) => runtime.set_volume_aside(&Identity::of(&set), &name, kept_as).await,
+                        None => runtime.remove_volume(&name).await,
+                    };
+                    let result = match (removed, released) {
                         (Err(RuntimeError::Conflict { .. }), Err(error)) => Err(error),
                         (removed, _) => removed,
                     };

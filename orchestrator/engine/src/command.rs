@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::console::ConsoleChange;
 use super::model::copies::CopyChange;
+use super::model::deleted::SetAsideChange;
 use super::model::export::ExportChange;
 use super::model::gateway::GatewayChange;
 use super::model::images::ImageChange;
@@ -64,6 +65,9 @@ pub struct ApplyContext {
     /// Hashes of the notices of ctl and the API that need not be repeated.
     #[serde(default, skip_serializing_if = "is_default")]
     pub known_notices: BTreeSet<u64>,
+    /// A notice that would stop a Git source refuses this apply too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stops_in_doubt: bool,
 }
 
 /// A command with the time it was accepted at.
@@ -293,6 +297,8 @@ pub enum Command {
     ChangePreview { parent: ProjectName, change: Box<PreviewChange> },
     /// Records what a registry has answered, or installs newer images. Since State version 13.
     ChangeImages { change: Box<ImageChange> },
+    /// Sets how long deleted volumes are kept, or begins a recovery. Since State version 13.
+    ChangeSetAside { change: SetAsideChange },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -423,6 +429,7 @@ impl Command {
             Command::ChangeSource { change, .. } if change.needs_state_13() => UNATTENDED,
             Command::ChangeSource { .. } => SOURCES,
             Command::ChangePreview { change, .. } => change.version(),
+            Command::ChangeSetAside { .. } => proto_model::compat::versions::DELETED_VOLUMES,
             Command::ChangeImages { .. } => proto_model::compat::versions::IMAGE_UPDATES,
             Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
             Command::ChangeExport { .. } => EXPORTS,

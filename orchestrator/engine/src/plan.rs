@@ -102,6 +102,8 @@ pub enum Change {
     RemoveVolume { volume: VolumeKey },
     /// A removed volume leaves State.
     ForgetVolume { volume: VolumeKey },
+    /// A deleted volume has expired, and is to be destroyed by its node.
+    PurgeVolume { node: NodeId, kept_as: String },
     /// Deletes an unreferenced config or secret.
     ForgetBlob { digest: BlobDigest },
     /// Decides what to do with an orphan: a container with Wherry's labels that is not assigned to the node.
@@ -214,6 +216,7 @@ impl fmt::Display for Change {
             Change::ForgetProject { project } => write!(f, "forget project {project}"),
             Change::RemoveVolume { volume } => write!(f, "remove volume {}/{}", volume.project, volume.name),
             Change::ForgetVolume { volume } => write!(f, "forget volume {}/{}", volume.project, volume.name),
+            Change::PurgeVolume { kept_as, .. } => write!(f, "purge volume {kept_as}"),
             Change::ForgetBlob { digest } => write!(f, "forget content {}", &digest.0[..digest.0.len().min(12)]),
             Change::DecideOrphan { container, verdict, .. } => {
                 let word = match verdict {

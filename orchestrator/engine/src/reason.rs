@@ -132,6 +132,8 @@ pub enum Reason {
     VolumeLocked,
     /// Nobody prolonged the lock of a volume.
     LockExpired,
+    /// A deleted volume has been kept for its time.
+    DeletionExpired,
     /// A dependency's condition is met.
     DependencyMet {
         dependency: ServiceName,
@@ -183,6 +185,7 @@ impl Reason {
             | Reason::VolumeAbandoned
             | Reason::VolumeLocked
             | Reason::LockExpired => FAILOVER,
+            Reason::DeletionExpired => proto_model::compat::versions::DELETED_VOLUMES,
             _ => FIRST_VERSION,
         }
     }
@@ -248,6 +251,7 @@ impl Reason {
             Reason::VolumeAbandoned => "volume-abandoned",
             Reason::VolumeLocked => "volume-locked",
             Reason::LockExpired => "lock-expired",
+            Reason::DeletionExpired => "deletion-expired",
             Reason::DependencyMet { .. } => "dependency-met",
             Reason::DependencyAbsent { .. } => "dependency-absent",
             Reason::NothingLeft => "nothing-left",
@@ -344,6 +348,7 @@ impl fmt::Display for Reason {
                 write!(f, "the task uses an old copy of a volume, which its service no longer uses")
             }
             Reason::VolumeLocked => write!(f, "the task's volume is being copied"),
+            Reason::DeletionExpired => write!(f, "the time for undoing its deletion is over"),
             Reason::LockExpired => write!(f, "an operation that was copying the volume's data did not finish"),
             Reason::DependencyMet { dependency, condition } => {
                 write!(f, "`{dependency}` is {condition}")

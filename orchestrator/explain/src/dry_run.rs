@@ -290,6 +290,7 @@ pub fn project_of(state: &State, change: &Change) -> Option<ProjectName> {
             Some(volume.project.clone())
         }
         Change::SetBrake { .. }
+        | Change::PurgeVolume { .. }
         | Change::Refill { .. }
         | Change::MarkDown { .. }
         | Change::MarkUp { .. }

@@ -50,6 +50,7 @@ pub mod reach;
 pub mod rollout;
 pub mod route;
 pub mod scaling;
+pub mod set_aside;
 pub mod source;
 pub mod stopped;
 pub mod sync_standby;

@@ -34,14 +34,19 @@ pub(super) fn node_hint(state: &State, node: NodeId) -> String {
     format!("if the node does not come back, {first}. Then run `{}`", command!("ctl node remove {}", host))
 }
 
-/// One warning for each volume whose data services would lose if this lost node were removed now.
+/// One warning for each volume whose data services would lose if this lost node were removed now, and
+/// one for any node's deleted volumes.
 pub fn removal_warnings(state: &State, node: NodeId) -> Vec<String> {
     let warning = |volume: &Volume| {
         let remedy = from_own_backup(state, volume).map(|step| format!(", unless you first {step}"));
         format!("services will start without the data in {}{}", volume.key.title(), remedy.unwrap_or_default())
     };
+    let deleted = state.deleted_volumes().filter(|one| one.node() == node && one.is_recoverable());
+    let deleted = BTreeSet::from_iter(deleted.map(|one| one.was.key.title()));
+    let of_deleted = (!deleted.is_empty())
+        .then(|| format!("the deleted data of {} can no longer be recovered", first_few(&deleted, STEPS_SHOWN)));
     if state.is_node_up(node) {
-        return Vec::new();
+        return Vec::from_iter(of_deleted);
     }
     let awaited = awaited(state, node);
     let writes = |service: &Service, volume: &Volume| {
@@ -54,7 +59,7 @@ pub fn removal_warnings(state: &State, node: NodeId) -> Vec<String> {
         let service = state.services_of(&volume.key.project).find(|service| writes(service, volume))?;
         Some(format!("the global service {} loses this node's copy of {}", service.key, volume.key.title()))
     });
-    awaited.iter().map(|volume| warning(volume)).chain(of_global).collect()
+    awaited.iter().map(|volume| warning(volume)).chain(of_global).chain(of_deleted).collect()
 }
 
 /// The titles of the volumes that `ctl volume restore` can bring back once this lost node has been removed.

@@ -150,6 +150,8 @@ pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool
     detail.extend(conditions(state, node));
     let warnings = [&node.conditions.certificate_problem, &node.conditions.disk_warning];
     detail.extend(warnings.into_iter().filter(|text| !text.is_empty()).cloned());
+    let lacks_space = !(node.conditions.disk_warning.is_empty() && node.conditions.disk_problem.is_empty());
+    detail.extend(super::set_aside::space_to_gain(state, id).filter(|_| lacks_space));
     detail.extend(node.conditions.gateway_problem.lines().map(|problem| format!("gateway: {problem}")));
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));

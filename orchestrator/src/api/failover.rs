@@ -8,6 +8,7 @@ use super::nodes::named;
 use super::{Api, changes};
 use crate::access::CallContext;
 use crate::engine::model::ClusterSettings;
+use crate::engine::model::deleted::SetAsideChange;
 use crate::engine::model::images::ImageChange;
 use crate::engine::networking::zone;
 use crate::engine::placement::rebalance;
@@ -71,7 +72,15 @@ impl Api {
         call: &CallContext,
         request: v1::ConfigureClusterRequest,
     ) -> Result<v1::ClusterSettings, Status> {
-        let v1::ConfigureClusterRequest { request, lost_after_ms, auto_rebalance, image_checks } = request;
+        let v1::ConfigureClusterRequest { request, lost_after_ms, auto_rebalance, image_checks, keep_deleted_ms } =
+            request;
+        if let Some(keep_deleted_ms) = keep_deleted_ms {
+            if self.place.dev {
+                return Err(Status::failed_precondition("a dev cluster keeps no deleted volumes"));
+            }
+            self.change(call, None, Command::ChangeSetAside { change: SetAsideChange::Configure { keep_deleted_ms } })
+                .await?;
+        }
         if lost_after_ms.is_some() || auto_rebalance.is_some() {
             self.change(call, request, Command::ConfigureCluster { lost_after_ms, auto_rebalance }).await?;
         }
@@ -79,8 +88,10 @@ impl Api {
             // A request id covers one command, and repeating this one does no harm.
             self.change(call, None, ImageChange::Configure { checks }.into()).await?;
         }
-        let ClusterSettings { lost_after_ms, auto_rebalance, image_checks } = self.fresh_state().await?.settings();
-        Ok(v1::ClusterSettings { lost_after_ms, auto_rebalance, image_checks })
+        let state = self.fresh_state().await?;
+        let ClusterSettings { lost_after_ms, auto_rebalance, image_checks, .. } = state.settings();
+        let keep_deleted_ms = state.keep_deleted_ms().map(|ms| if self.place.dev { 0 } else { ms });
+        Ok(v1::ClusterSettings { lost_after_ms, auto_rebalance, image_checks, keep_deleted_ms })
     }
 }
 

@@ -98,7 +98,7 @@ impl History for Api {
     async fn list_volumes(&self, request: Request<v1::ListVolumesRequest>) -> Answer<v1::ListVolumesResponse> {
         let (call, request) = admit_change(request)?;
         self.read_barrier().await?;
-        Ok(Response::new(self.volumes(&call.projects(&request.project), request).await))
+        Ok(Response::new(self.volumes(&call, request).await))
     }
 
     async fn preview_undo(&self, request: Request<v1::PreviewUndoRequest>) -> Answer<v1::PreviewUndoResponse> {

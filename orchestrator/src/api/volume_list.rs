@@ -9,8 +9,8 @@ use proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Api;
-use super::volume_view::{unmanaged_view, volume_view};
-use crate::access::ProjectSet;
+use super::volume_view::{deleted_view, unmanaged_view, volume_view};
+use crate::access::CallContext;
 use crate::engine::State;
 
 const NODES_AT_ONCE: usize = 64;
@@ -18,13 +18,9 @@ const NODES_AT_ONCE: usize = 64;
 const UNMANAGED_MAX: usize = 10_000;
 
 impl Api {
-    pub(super) async fn volumes(
-        &self,
-        projects: &ProjectSet,
-        request: v1::ListVolumesRequest,
-    ) -> v1::ListVolumesResponse {
+    pub(super) async fn volumes(&self, call: &CallContext, request: v1::ListVolumesRequest) -> v1::ListVolumesResponse {
         let state = self.present();
-        let mut response = list(&state, projects, &request.project, self.clock.wall());
+        let mut response = list(&state, call, &request.project, self.clock.wall());
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let is_there = |volume: &&v1::Volume| request.sizes && volume.state() != Some(VolumeState::Missing);
         for volume in response.volumes.iter().filter(is_there) {
@@ -54,13 +50,20 @@ impl Api {
     }
 }
 
-fn list(state: &State, projects: &ProjectSet, named: &str, wall: proto::revision::Wall) -> v1::ListVolumesResponse {
+fn list(state: &State, call: &CallContext, named: &str, wall: proto::revision::Wall) -> v1::ListVolumesResponse {
+    let projects = call.projects(named);
     let is_asked = |owner: &str| projects.has(owner);
     let recorded = state.volumes().filter(|volume| is_asked(volume.key.project.as_str()));
     let mut response = v1::ListVolumesResponse {
         volumes: recorded.map(|v| volume_view(state, v, wall)).collect(),
         ..Default::default()
     };
+    // A restricted caller does not see what an earlier project of that name had.
+    let deleted = state.deleted_volumes().filter(|one| {
+        let is_own = state.project(one.project()).is_none_or(|project| project.uid.created < one.deletion);
+        !one.is_pending() && is_asked(one.project().as_str()) && (is_own || !call.is_restricted())
+    });
+    response.volumes.extend(deleted.map(|one| deleted_view(state, one)));
     // Another copy of what a project mounts concerns it, whoever created that.
     let services = state.services().filter(|service| is_asked(service.key.project.as_str()));
     let tying = services.flat_map(|service| state.needs(service)).filter(|need| !need.is_path() || need.writes);
@@ -70,7 +73,9 @@ fn list(state: &State, projects: &ProjectSet, named: &str, wall: proto::revision
     };
     let mut room = UNMANAGED_MAX;
     for (node, inventory) in state.inventories() {
-        let has_record = |name: &str| state.records_of(name).any(|volume| volume.key.node == node);
+        let has_record = |name: &str| {
+            state.records_of(name).any(|volume| volume.key.node == node) || state.deleted_volume(node, name).is_some()
+        };
         // A deployer must not learn about the files of a host on which no container may have them.
         let allows_paths =
             state.node(node).is_some_and(|node| node.info.features.contains(Permission::HostPaths.feature()));

@@ -1,6 +1,6 @@
 //! A volume or host path as the API shows it: its record, joined with its node's inventory.
 
-use proto::id::NodeId;
+use proto::id::{NodeId, ProjectName};
 use proto::inventory::Found;
 use proto::revision::Wall;
 use proto::states::VolumeState;
@@ -11,7 +11,8 @@ use super::schedule_views::copy_status;
 use crate::engine::State;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::CopyKind;
-use crate::explain::copies;
+use crate::engine::model::deleted::DeletedVolume;
+use crate::explain::{copies, set_aside};
 
 pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Volume {
     let (key, slot) = (&volume.key, volume.key.slot());
@@ -50,8 +51,34 @@ pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Vol
             place: status.target,
             ..Default::default()
         }),
+        set_aside: set_aside_view(state, &key.project, key.node, &volume.docker_name),
         ..shared_fields(state, key.node, &volume.docker_name)
     }
+}
+
+pub(super) fn deleted_view(state: &State, deleted: &DeletedVolume) -> v1::Volume {
+    let (project, node, name) = (deleted.project(), deleted.node(), &deleted.kept_as);
+    v1::Volume {
+        project: project.to_string(),
+        name: name.clone(),
+        state: if deleted.is_recoverable() { VolumeState::Deleted } else { VolumeState::Removing }.to_string(),
+        created_at_unix_ms: deleted.deleted_at.0,
+        owner: project.to_string(),
+        kept: true,
+        set_aside: set_aside_view(state, project, node, name),
+        ..shared_fields(state, node, name)
+    }
+}
+
+fn set_aside_view(state: &State, project: &ProjectName, node: NodeId, name: &str) -> Option<v1::SetAside> {
+    set_aside::of(state, project, node, name).map(|data| v1::SetAside {
+        kind: data.kind.to_string(),
+        was: data.was,
+        since_unix_ms: data.since.map(|at| at.0),
+        until_unix_ms: data.until.map(|at| at.0),
+        recover_command: data.recover.to_string(),
+        remove_command: data.remove.to_string(),
+    })
 }
 
 /// A volume that only its node knows of.
@@ -67,6 +94,7 @@ pub(super) fn unmanaged_view(state: &State, node: NodeId, name: &str, found: &Fo
         created_at_unix_ms: found.created_at.unwrap_or_default().0,
         owner,
         kept: true,
+        set_aside: found.project.parse().ok().and_then(|project| set_aside_view(state, &project, node, name)),
         ..shared_fields(state, node, name)
     }
 }

@@ -15,6 +15,7 @@ use tonic::Status;
 
 use super::claims::Claim;
 use super::progress::Progress;
+use super::switch::Content;
 use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags, wal};
 use crate::engine::copies::{Group, backup, empty, origin, restore};
 use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause};
@@ -281,13 +282,13 @@ impl Copier {
         match destination(Some(mirror.node))?.replaced {
             Some(group) => {
                 let way_back = restore::way_back(&self.state(), &group, mirror.node);
-                self.switch(&group, volumes, cause, progress, async { Ok(mirror.clone()) }).await?;
+                self.switch(&group, Content::InMirror(volumes), cause, progress, async { Ok(mirror.clone()) }).await?;
                 way_back.into_iter().for_each(|text| progress.say(text));
                 if snapshot.of_earlier_project {
                     self.note_restored(&project, &names, mirror.node, snapshot.id).await;
                 }
             }
-            None => drop(self.install(&mirror, volumes, progress).await?),
+            None => drop(self.install(&mirror, Content::InMirror(volumes), progress).await?),
         }
         Ok(mirror.node)
     }

@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::progress::Progress;
 use super::reverted::previous_volume;
+use super::switch::Content;
 use super::{Copier, NO_MIRROR, volume_labels};
 use crate::engine::copies::forgotten::{self, Forgotten};
 use crate::engine::copies::reverted;
@@ -66,9 +67,11 @@ impl Copier {
         let targets =
             Vec::from_iter(copy.volumes.iter().map(|name| previous_volume(name, &copy.mirror, labels.clone())));
         let previous = Vec::from_iter(targets.iter().map(|target| target.docker_name.clone()));
-        Box::pin(self.install(&copy.mirror, targets, &Progress::default())).await.map_err(|status| {
-            Status::failed_precondition(format!("cannot set a newer standby copy aside: {}", status.message()))
-        })?;
+        Box::pin(self.install(&copy.mirror, Content::InMirror(targets), &Progress::default())).await.map_err(
+            |status| {
+                Status::failed_precondition(format!("cannot set a newer standby copy aside: {}", status.message()))
+            },
+        )?;
         self.commit(CopyChange::ForgottenSetAside { node: mirror.node, project, previous }).await
     }
 }

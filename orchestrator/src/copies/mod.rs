@@ -15,6 +15,7 @@ mod claims;
 mod forgotten;
 mod listing;
 mod progress;
+mod recover;
 mod restore_test;
 mod reverted;
 mod schedule;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use tonic::Status;
 
 use super::progress::Progress;
+use super::switch::Content;
 use super::{Copier, NO_MIRROR, volume_labels};
 use crate::engine::State;
 use crate::engine::copies::reverted::{self, Generations};
@@ -97,7 +98,7 @@ impl Copier {
         let targets = Vec::from_iter(members.volumes().iter().filter(|_| exists).map(target));
         let previous = Vec::from_iter(targets.iter().map(|target| target.docker_name.clone()));
         if exists {
-            self.install(mirror, targets, &Progress::default()).await.map_err(|status| {
+            self.install(mirror, Content::InMirror(targets), &Progress::default()).await.map_err(|status| {
                 let cause = status.message();
                 Status::failed_precondition(format!("cannot set the newer standby copy aside: {cause}"))
             })?;

@@ -12,6 +12,7 @@ use proto::v1::restic_step::Command as Restic;
 use tonic::Status;
 
 use super::claims::Claim;
+use super::switch::Content;
 use super::{Clusters, Copier, Progress, volume_labels};
 use crate::engine::Command;
 use crate::engine::copies::Group;
@@ -56,7 +57,10 @@ impl Copier {
             let records = part.targets.iter().filter_map(|target| state.record_on(project, &target.docker_name, node));
             let group = Group::of(records.map(|volume| &**volume)).ok_or_else(outdated)?;
             let targets = part.targets.clone();
-            self.switch(&group, targets, SwitchCause::Import, &Progress::default(), async { Ok(mirror) }).await?;
+            self.switch(&group, Content::InMirror(targets), SwitchCause::Import, &Progress::default(), async {
+                Ok(mirror)
+            })
+            .await?;
         }
         let ids = Vec::from_iter(parts.iter().map(|part| format!("{:.8}", part.snapshot.id))).join(", ");
         let skipped = parts.iter().any(|part| part.is_superseded);

@@ -26,6 +26,13 @@ const INSTALL_REPEATED_FOR: Duration = Duration::from_secs(120);
 /// A task is not placed on a volume that its node has not reported.
 const REPORT_AWAITED: Duration = Duration::from_secs(5);
 
+/// The volumes to fill, by where the node has their new content.
+pub(super) enum Content {
+    InMirror(Vec<v1::TargetVolume>),
+    /// Empty if the content is in place already, as that of an abandoned copy is.
+    SetAside(Vec<v1::TargetVolume>),
+}
+
 impl Copier {
     /// `get_images` runs first, so that the last copy does not grow meanwhile.
     pub(crate) async fn move_volumes(
@@ -133,7 +140,7 @@ impl Copier {
     pub(super) async fn switch(
         &self,
         group: &Group,
-        targets: Vec<v1::TargetVolume>,
+        content: Content,
         cause: SwitchCause,
         progress: &Progress,
         last_step: impl Future<Output = Result<Mirror, Status>>,
@@ -152,7 +159,7 @@ impl Copier {
             if matches!(cause, SwitchCause::Restore | SwitchCause::Import) && mirror.node == group.node() {
                 self.announce_replacement(group, cause == SwitchCause::Restore).await?;
             }
-            self.install(&mirror, targets, progress).await.map(|previous| (mirror, previous))
+            self.install(&mirror, content, progress).await.map(|previous| (mirror, previous))
         });
         let installed = tokio::select! {
             // Somebody else may have the lock by now.
@@ -198,10 +205,16 @@ impl Copier {
     pub(super) async fn install(
         &self,
         mirror: &Mirror,
-        volumes: Vec<v1::TargetVolume>,
+        content: Content,
         progress: &Progress,
     ) -> Result<Vec<String>, Status> {
-        let (step, began) = (v1::InstallStep { volumes, generation: mirror.generation.0 }, Instant::now());
+        let (volumes, from_volumes) = match content {
+            Content::SetAside(volumes) if volumes.is_empty() => return Ok(Vec::new()),
+            Content::SetAside(volumes) => (volumes, true),
+            Content::InMirror(volumes) => (volumes, false),
+        };
+        let (step, began) =
+            (v1::InstallStep { volumes, generation: mirror.generation.0, from_volumes }, Instant::now());
         // Only volumes that are in use where they are replaced can be left half replaced.
         let is_in_use = |target: &v1::TargetVolume| {
             self.state().records_of(&target.docker_name).any(|v| v.key.node == mirror.node && v.is_live())
@@ -211,11 +224,11 @@ impl Copier {
             match self.ask(mirror.node, &mirror.name, Step::Install(step.clone())).await {
                 Err(status) if is_unfinished(&status) && step.volumes.iter().any(is_in_use) => {
                     if began.elapsed() > INSTALL_REPEATED_FOR {
-                        return Err(outcome_unknown(&status));
+                        return Err(outcome_unknown(&status, from_volumes));
                     }
                     sleep(PROLONG_EVERY).await;
                 }
-                Err(status) if is_unfinished(&status) => return Err(outcome_unknown(&status)),
+                Err(status) if is_unfinished(&status) => return Err(outcome_unknown(&status, from_volumes)),
                 other => break other?,
             }
         };
@@ -227,19 +240,23 @@ impl Copier {
     }
 }
 
-fn outcome_unknown(cause: &Status) -> Status {
+fn outcome_unknown(cause: &Status, is_recovery: bool) -> Status {
+    let next = match is_recovery {
+        true => "When the node is back, `ctl volume list` shows whether the data is still set aside",
+        false => "Run the command again to make sure that they get the new data",
+    };
     Status::aborted(format!(
         "{}; the result is unknown. The services will start with either all of the new data or all of the old \
-         data, never a mix. Run the command again to make sure that they get the new data",
+         data, never a mix. {next}",
         cause.message()
     ))
 }
 
-fn same_names(state: &State, group: &Group) -> Vec<v1::TargetVolume> {
+fn same_names(state: &State, group: &Group) -> Content {
     let target = |volume: &Volume| v1::TargetVolume {
         from: volume.docker_name.clone(),
         docker_name: volume.docker_name.clone(),
         labels: volume_labels(state, group.project(), &volume.key.name),
     };
-    group.volumes().iter().map(target).collect()
+    Content::InMirror(group.volumes().iter().map(target).collect())
 }

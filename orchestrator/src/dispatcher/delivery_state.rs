@@ -80,6 +80,7 @@ mod tests {
             forwards: Vec::new(),
             verdicts: BTreeMap::new(),
             remove_volumes: Vec::new(),
+            keep_removed_as: Default::default(),
             asked_data: Default::default(),
             hold_volumes: Default::default(),
         }

@@ -40,12 +40,23 @@ pub struct AssignmentSet {
     pub verdicts: BTreeMap<String, Verdict>,
     /// Docker names of volumes to remove because the operator asked for it.
     pub remove_volumes: Vec<String>,
+    /// For those of `remove_volumes` whose content is to be kept: the volume that gets it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub keep_removed_as: BTreeMap<String, KeptVolume>,
     /// Names of volumes and host paths that the node's inventory must answer for.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub asked_data: BTreeSet<String>,
     /// Docker names of volumes that no task mounts now, and that must survive `docker volume prune`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub hold_volumes: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeptVolume {
+    pub name: String,
+    /// For its label. A volume that was taken over from Docker Compose has none to pass on.
+    pub project: String,
 }
 
 impl AssignmentSet {

@@ -74,7 +74,7 @@ event_kinds! {
         VolumeLost = "volume-lost", VolumeMissing = "volume-missing", VolumeMoved = "volume-moved",
         VolumePromoted = "volume-promoted", VolumeRemoved = "volume-removed", VolumeRestored = "volume-restored",
         VolumeReused = "volume-reused", VolumeSetAside = "volume-set-aside", VolumeUnlocked = "volume-unlocked",
-        VolumeReverted = "volume-reverted",
+        VolumeReverted = "volume-reverted", VolumePurged = "volume-purged",
         // Nodes.
         NodeReverted = "node-reverted",
         NodeRegistered = "node-registered", NodeAdopted = "node-adopted", NodeLabelled = "node-labelled",

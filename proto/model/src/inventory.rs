@@ -169,6 +169,18 @@ pub struct DataCheck {
 /// Between the name of a volume and a time, in the name of the volume that keeps its content after a replacement.
 pub const PREVIOUS: &str = ".previous-";
 
+/// Between the name of a volume and a revision, in the name of the volume that keeps its content after a deletion.
+pub const DELETED: &str = ".deleted-";
+
+/// For the name of a volume that keeps another's content: the name of that one, and `PREVIOUS` or `DELETED`.
+pub fn set_aside_from(name: &str) -> Option<(&str, &'static str)> {
+    let cuts = [PREVIOUS, DELETED].into_iter().filter_map(|mark| Some((name.rsplit_once(mark)?, mark)));
+    let ((original, stamp), mark) = cuts.max_by_key(|((original, _), _)| original.len())?;
+    let digits = stamp.trim_start_matches("standby-");
+    let is_stamp = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    (is_stamp && !is_path(name)).then_some((original, mark))
+}
+
 /// Whether Docker chose a volume's name.
 pub fn is_generated_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit())

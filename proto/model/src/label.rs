@@ -37,7 +37,7 @@ pub const POSTGRES: &str = "wherry.postgres";
 pub const SEALED: &str = "wherry.sealed";
 /// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
-/// On a volume that holds what another one had before a restore or move: the name of that one.
+/// On a volume that holds what another one had before a restore, move or deletion: the name of that one.
 pub const PREVIOUS_OF: &str = "wherry.previous-of";
 /// On a volume into which an archive is being unpacked: the node's id. Its content is never needed.
 pub const INCOMING: &str = "wherry.incoming";

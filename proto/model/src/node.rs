@@ -26,6 +26,10 @@ pub const FEATURE_COPIES: &str = "copies";
 pub const FEATURE_COPY_CHECKS: &str = "copy-checks";
 /// The agent keeps a mark beside each volume that it copies, and reports the marks and the generations of its mirrors.
 pub const FEATURE_MARKS: &str = "volume-marks";
+/// The agent can set a deleted volume aside, and recover one that was set aside.
+pub const FEATURE_SET_ASIDE: &str = "set-aside";
+/// The node is a dev cluster's, and keeps no deleted volumes.
+pub const FEATURE_DELETES_AT_ONCE: &str = "deletes-at-once";
 /// The node can ship and replay the write-ahead log of PostgreSQL.
 pub const FEATURE_WAL: &str = "wal";
 /// Feature of an agent: it carries out `Assignment::sync`.

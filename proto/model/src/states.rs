@@ -46,7 +46,8 @@ states! {
         NodeCloned = "node-cloned",
         ForeignNameServer = "foreign-name-server", SourceFailed = "source-failed", SourceStalled = "source-stalled",
         ClockJumped = "clock-jumped", ClockDiffers = "clock-differs",
-        TokenExpiring = "token-expiring", ImageSummary = "image-summary"
+        TokenExpiring = "token-expiring", ImageSummary = "image-summary",
+        PurgedEarly = "volumes-purged-early"
     }
     /// Of an image name in a project. `Rejected`: the tag's image was rolled back or undone. `Skipped`: the image does not
     /// follow a tag in a registry.
@@ -110,8 +111,10 @@ states! {
     /// `Missing`: its node no longer has it. `Unmanaged`: a node has it, and no project has used it.
     VolumeState {
         InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked",
-        Missing = "missing", Unmanaged = "unmanaged", Reverted = "reverted"
+        Missing = "missing", Unmanaged = "unmanaged", Reverted = "reverted", Deleted = "deleted"
     }
+    /// Why data is set aside.
+    SetAsideKind { Replaced = "replaced", Abandoned = "abandoned", Deleted = "deleted" }
     /// Of a route of the gateway. `Inactive`: the gateway may not serve it. `Refused`: it rejects all requests.
     /// `Stopped`: its service was stopped on purpose.
     RouteState {

@@ -193,6 +193,7 @@ calls! {
     copies "wherry.v1.Copies", max FULL {
         MoveVolumes          No  No  Yes No  No  No  LeaderWatch Never  "the move"                          |r| One(&r.project);
         PromoteVolume        No  No  Yes No  No  No  LeaderWatch Never  "the promotion"                     |r| One(&r.project);
+        RecoverVolume        No  No  Yes No  No  No  LeaderWatch Never  "the recovery"                      |r| One(&r.project);
         PutBackupTarget      No  No  Yes No  No  No  LeaderWatch Never  "adding the target"                 |_| Nothing;
         RemoveBackupTarget   No  No  Yes No  No  No  Leader      Change "removing the target"               |_| Nothing;
         GetBackupTargets     No  No  Yes No  No  No  Leader      Read   "listing the backup targets"        |_| Nothing;

@@ -9,7 +9,7 @@ use super::{
     ConvertError, WireEnum, collect_all, enumerated, hex_id, list_from, list_to, map_from, map_to, parsed, parsed_list,
     required, texts,
 };
-use crate::assignment::{Assignment, AssignmentSet, Desired, Forward, NodeNetwork, Verdict};
+use crate::assignment::{Assignment, AssignmentSet, Desired, Forward, KeptVolume, NodeNetwork, Verdict};
 use crate::fingerprint::Fingerprints;
 use crate::id::{SessionId, Slot, TaskId};
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
@@ -34,6 +34,12 @@ impl From<&AssignmentSet> for v1::AssignmentSet {
             forwards: list_to(&s.forwards),
             verdicts: s.verdicts.iter().map(|(id, verdict)| (id.clone(), verdict.number())).collect(),
             remove_volumes: s.remove_volumes.clone(),
+            keep_removed_as: s
+                .keep_removed_as
+                .clone()
+                .into_iter()
+                .map(|(of, KeptVolume { name, project })| (of, v1::KeptVolume { name, project }))
+                .collect(),
             asked_data: texts(&s.asked_data),
             hold_volumes: texts(&s.hold_volumes),
         }
@@ -62,6 +68,11 @@ impl TryFrom<v1::AssignmentSet> for AssignmentSet {
             forwards: list_from("forwards", w.forwards)?,
             verdicts: collect_all(w.verdicts.into_iter().map(verdict))?,
             remove_volumes: w.remove_volumes,
+            keep_removed_as: w
+                .keep_removed_as
+                .into_iter()
+                .map(|(of, v1::KeptVolume { name, project })| (of, KeptVolume { name, project }))
+                .collect(),
             asked_data: w.asked_data.into_iter().collect(),
             hold_volumes: w.hold_volumes.into_iter().collect(),
         })

@@ -121,6 +121,11 @@ fn set() -> AssignmentSet {
         forwards: vec![Forward { service: key(), port: port() }],
         verdicts: BTreeMap::from([("c1".to_owned(), Verdict::Keep), ("c2".to_owned(), Verdict::Stop)]),
         remove_volumes: vec!["shop_old".to_owned()],
+        keep_removed_as: [(
+            "shop_old".to_owned(),
+            crate::assignment::KeptVolume { name: "shop_old.deleted-7".to_owned(), project: "shop".to_owned() },
+        )]
+        .into(),
         asked_data: Default::default(),
         hold_volumes: Default::default(),
     }

@@ -40,6 +40,8 @@ const FOREIGN: &[&str] = &[
     "Traceback (most recent call last):", "Caused by: ",
     // Protocols and file formats.
     "HEAD ", "PRI ", "Bearer ", "V1", "PRIVATE KEY", "BEGIN CERTIFICATE", "HEADER", "ANNOTATION",
+    // A part of a volume's name in Docker.
+    "DELETED",
     // Our programs' arguments, and the level before a line on their stderr.
     "--foreground-daemon", "--bootstrap", "error: ", "  | error: ", "warning: ",
 ];

@@ -61,6 +61,7 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("VolumeAbandoned", Reason::VolumeAbandoned),
         ("VolumeLocked", Reason::VolumeLocked),
         ("LockExpired", Reason::LockExpired),
+        ("DeletionExpired", Reason::DeletionExpired),
         ("DependencyMet", Reason::DependencyMet { dependency: dependency(), condition }),
         ("DependencyAbsent", Reason::DependencyAbsent { dependency: dependency() }),
         ("NothingLeft", Reason::NothingLeft),

@@ -183,6 +183,7 @@ fn set(node: NodeId, image: &str) -> AssignmentSet {
         forwards: Vec::new(),
         verdicts: BTreeMap::new(),
         remove_volumes: Vec::new(),
+        keep_removed_as: Default::default(),
         asked_data: Default::default(),
         hold_volumes: Default::default(),
     }

@@ -23,6 +23,8 @@ fn seeds_that_failed_once_do_not_fail_again() {
     all_keep::<DataWorld>(&[3484]);
     // A volume was shared before any project had it, and the guest's task started first.
     all_keep::<DataWorld>(&[3872]);
+    // An agent took a second deletion for the first, and a volume was recovered while another project named it.
+    all_keep::<DataWorld>(&[270, 863]);
 }
 
 #[test]

@@ -175,6 +175,9 @@ pub struct VolumeMemory {
     /// Docker has refused, because a container mounts it. It is not tried again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
+    /// `AssignmentSet::keep_removed_as` of the last attempt. After a restart the removal is repeated, which is harmless.
+    #[serde(skip)]
+    pub kept_as: String,
     #[serde(skip)]
     pub attempts: Attempts,
 }
@@ -276,7 +279,11 @@ impl Memory {
             set.tasks.contains_key(id) || task.busy.is_some() || observed.of_task(*id).next().is_some()
         });
         self.orphans.retain(|id, attempts| attempts.busy || observed.get(id).is_some());
-        self.volumes.retain(|name, volume| volume.attempts.busy || set.remove_volumes.contains(name));
+        self.volumes.retain(|name, volume| {
+            // A volume may have been recovered and deleted again between two sets.
+            let is_same = set.keep_removed_as.get(name).is_none_or(|kept| kept.name == volume.kept_as);
+            volume.attempts.busy || set.remove_volumes.contains(name) && is_same
+        });
     }
 
     /// Applies a health check result, unless it is for an earlier incarnation.
@@ -332,7 +339,11 @@ impl Memory {
                 }
             }
             Action::CleanUpOrphan { container, .. } => self.orphans.entry(container.clone()).or_default().busy = true,
-            Action::RemoveVolume { name } => self.volumes.entry(name.clone()).or_default().attempts.busy = true,
+            Action::RemoveVolume { name } => {
+                let volume = self.volumes.entry(name.clone()).or_default();
+                volume.attempts.busy = true;
+                volume.kept_as = set.keep_removed_as.get(name).map(|kept| kept.name.clone()).unwrap_or_default();
+            }
             Action::Report { task, status } => {
                 if let Some(memory) = self.tasks.get_mut(task) {
                     memory.reported = status.sequence;

@@ -84,7 +84,7 @@ impl FakeVolumes {
 
     async fn install(&self, mirror: &Mirror, names: [&str; 2], generation: u64) -> Result<Vec<String>> {
         let target = |name: &str| TargetVolume { from: name.into(), docker_name: name.into(), labels: Labels::new() };
-        let step = InstallStep { volumes: names.map(target).into(), generation };
+        let step = InstallStep { volumes: names.map(target).into(), generation, from_volumes: false };
         crate::copies::install::install(self, &self.marks(), NodeId(1), mirror, &step).await
     }
 
@@ -278,4 +278,36 @@ async fn a_resumed_install_that_fails_says_why_until_it_is_repeated() {
     assert!(said.contains("failed and was rolled back (the new data for"), "{said}");
     volumes.assert_installs(&mirror).await;
     assert_eq!(volumes.blocked(), [false; 3]);
+}
+
+#[tokio::test]
+async fn a_recovery_that_is_interrupted_anywhere_loses_nothing_and_leaves_no_mix() {
+    let dir = tempfile::tempdir_in(MEMORY).unwrap();
+    let target = |name: &str| TargetVolume {
+        from: format!("{name}.deleted-1"),
+        docker_name: name.into(),
+        labels: Labels::new(),
+    };
+    let step = InstallStep { volumes: ["a", "b"].map(target).into(), generation: GENERATION, from_volumes: true };
+    for stays_down in [false, true] {
+        for calls in 0.. {
+            let mirror = filled(&storage_in(&dir.path().join(format!("{calls}-{stays_down}")))).await;
+            let volumes = FakeVolumes { stays_down, ..FakeVolumes::new(dir.path(), calls) };
+            step.volumes.iter().for_each(|target| fill(&volumes.at(&target.from), "deleted"));
+            let first = crate::copies::install::install(&volumes, &volumes.marks(), NodeId(1), &mirror, &step).await;
+            volumes.resume(&mirror).await;
+            let sources = ["a.deleted-1", "b.deleted-1"].map(|name| content(&volumes.at(name)));
+            let all = [volumes.contents(), sources].concat();
+            assert!(
+                all == ["deleted", "deleted", "", ""] || all == ["old", "", "deleted", "deleted"],
+                "{calls}: {all:?}"
+            );
+            let is_left = ["a.deleted-1", "b.deleted-1"].map(|name| volumes.at(name).exists());
+            assert_eq!(is_left, [all[0] == "old"; 2], "{calls}: no emptied volume stays");
+            if let Ok(previous) = first {
+                assert_eq!(content(&volumes.at(&previous.concat())), "old");
+                break;
+            }
+        }
+    }
 }

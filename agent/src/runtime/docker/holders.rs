@@ -29,6 +29,12 @@ impl DockerRuntime {
         self.remove_container(&holder_name(node, volume)).await
     }
 
+    /// Gives one more volume a holder.
+    pub(super) async fn add_holder(&self, identity: &Identity, volume: &str) -> Result<(), RuntimeError> {
+        self.remove_holder(identity.node, volume).await?;
+        self.create_holder(identity, &format!("{REPOSITORY}:{}", identity.node), volume).await
+    }
+
     /// Creates and removes holders, so that exactly the volumes among `names` that exist have one.
     pub(super) async fn keep_holders(&self, identity: &Identity, names: &BTreeSet<String>) -> Result<(), RuntimeError> {
         let ours = format!("{}={}", label::HOLDER, identity.node);

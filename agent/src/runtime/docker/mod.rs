@@ -21,6 +21,7 @@ mod plain;
 mod process;
 mod scratch;
 mod sealed;
+mod set_aside;
 mod volumes;
 
 use super::translate;
@@ -402,6 +403,15 @@ impl ContainerRuntime for DockerRuntime {
     }
     async fn clear_unfinished_copies(&self, identity: &Identity, before: Wall) -> Result<(), RuntimeError> {
         self.clear_scratch(identity, before).await.and(self.clear_incoming(identity, before).await)
+    }
+    async fn set_volume_aside(
+        &self,
+        identity: &Identity,
+        name: &str,
+        kept_as: &proto::assignment::KeptVolume,
+    ) -> Result<(), RuntimeError> {
+        let _alone = self.shared.volume_changes.lock().await;
+        self.set_aside(identity, name, kept_as).await
     }
     async fn remove_held_volume(&self, node: proto::id::NodeId, name: &str) -> Result<(), RuntimeError> {
         let _alone = self.shared.volume_changes.lock().await;

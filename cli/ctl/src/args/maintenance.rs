@@ -59,6 +59,9 @@ pub struct ClusterSettingsArgs {
     /// Ask the registries once a day whether tags point to newer images
     #[arg(long, value_name = "BOOL")]
     pub image_checks: Option<bool>,
+    /// How long the volumes that are deleted from now on can be recovered, from 0s to 720h
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub keep_deleted: Option<Duration>,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -50,7 +50,9 @@ pub enum VolumeCommand {
     Use(VolumeUseArgs),
     /// Stop waiting for a volume on a lost node, so that its services start on other nodes without the data
     Abandon(VolumeChoice),
-    /// Delete an unused volume and its data
+    /// Bring back data that was deleted, replaced or abandoned; the present data is set aside in turn
+    Recover(VolumeChoice),
+    /// Delete an unused volume, which can be recovered for a while; or destroy one that is already deleted
     #[command(alias = "rm")]
     Remove(VolumeRemoveArgs),
     /// Allow another project to mount a volume
@@ -166,7 +168,8 @@ EXAMPLES
   ctl volume promote shop/data
   ctl volume use shop/data --node host-a
   ctl volume use shop:/srv/db --node host-a
-  ctl volume remove shop/data --node host-b";
+  ctl volume remove shop/data --node host-b
+  ctl volume recover shop/data";
 
 const HAND_BACK_HELP: &str = "\
 EXAMPLES

@@ -13,6 +13,7 @@ use super::{CallError, Client, wire};
 pub enum CopyCall {
     Move(v1::MoveVolumesRequest),
     Promote(v1::PromoteVolumeRequest),
+    Recover(v1::RecoverVolumeRequest),
     PutTarget(v1::PutBackupTargetRequest),
     Backup(v1::RunBackupRequest),
     Test(v1::TestBackupsRequest),
@@ -37,6 +38,7 @@ impl CopyCall {
         match self {
             CopyCall::Move(request) => (copies::MoveVolumes, wire::encode(request)),
             CopyCall::Promote(request) => (copies::PromoteVolume, wire::encode(request)),
+            CopyCall::Recover(request) => (copies::RecoverVolume, wire::encode(request)),
             CopyCall::PutTarget(request) => (copies::PutBackupTarget, wire::encode(request)),
             CopyCall::Backup(request) => (copies::RunBackup, wire::encode(request)),
             CopyCall::Test(request) => (copies::TestBackups, wire::encode(request)),

@@ -7,6 +7,7 @@ use proto::states::{PreviewState, VolumeState};
 
 use proto::v1;
 
+use super::set_aside::{deleted_names, say_deleted};
 use crate::args::{Deletable, DeleteArgs, ManifestArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -56,6 +57,8 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     if !args.yes && !confirm(session, &question, "nothing was deleted")? {
         return Ok(Exit::Refused);
     }
+    let gone = if args.volumes && !args.waiting.no_wait { &volumes[..] } else { &[] };
+    let earlier = if gone.is_empty() { Vec::new() } else { deleted_names(&client, project).await? };
     let asked = client.delete_project(project, args.volumes).await?;
     if !args.waiting.no_wait {
         let ended = wait::until_gone(&mut session.terminal, &client, project, None, args.waiting.timeout).await?;
@@ -71,9 +74,14 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     if !previews.is_empty() && previews_of(&client, &snapshot, project).await.is_empty() {
         session.terminal.say(&format!("its previews are removed too: {}", previews.join(", ")));
     }
+    say_deleted(session, &client, gone, &earlier).await?;
     if !(args.volumes && args.waiting.no_wait) {
         let left = client.volumes(project, false).await?.map_or(snapshot.volumes, |listed| listed.volumes);
-        let is_own = |v: &&v1::Volume| v.project == project && v.state() != Some(VolumeState::Missing);
+        let is_own = |v: &&v1::Volume| match v.state() {
+            _ if v.project != project => false,
+            Some(VolumeState::Missing) => v.kept && v.standby.is_some(),
+            state => !matches!(state, Some(VolumeState::Deleted | VolumeState::Removing)),
+        };
         let mut kept = Vec::from_iter(left.iter().filter(is_own).map(title));
         kept.dedup();
         let ctl = session.ctl();
@@ -81,7 +89,7 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
             session,
             &kept,
             &format!(
-                "`{}` shows what each volume contains, and `{ctl} volume remove NAME` deletes a volume permanently",
+                "`{}` shows what each volume contains, and `{ctl} volume remove NAME` deletes a volume",
                 command!("{} volume list -p {}", ctl, project)
             ),
         );

@@ -48,6 +48,7 @@ pub mod scale;
 pub mod schema;
 pub mod secret;
 pub mod server;
+mod set_aside;
 pub mod source;
 pub mod take_over;
 pub mod token;

@@ -6,7 +6,7 @@ use proto::v1;
 
 use super::size::bytes;
 use super::table::{Cell, Table, one_line};
-use crate::time::{age_since, ago};
+use crate::time::{age_since, ago, rfc3339};
 
 pub fn host<'a>(snapshot: &'a v1::Snapshot, volume: &'a v1::Volume) -> &'a str {
     hostname(snapshot, &volume.node)
@@ -29,6 +29,17 @@ pub fn size(volume: &v1::Volume) -> String {
 /// `shop/data on host-a (abandoned)`.
 pub fn describe_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
     format!("{} on {} ({})", title(volume), host(snapshot, volume), volume.state)
+}
+
+/// `shop/data on host-a: deleted 5m ago, 41 MB, kept until 2027-01-07T21:00:00Z (1d23h from now)`.
+pub fn describe_set_aside(snapshot: &v1::Snapshot, volume: &v1::Volume, data: &v1::SetAside) -> String {
+    let since = data.since_unix_ms.map(|at| format!(" {}", ago(snapshot.at_unix_ms, at))).unwrap_or_default();
+    let until = data.until_unix_ms.map_or("you remove it".to_owned(), |at| {
+        let left = proto::duration::age(at.saturating_sub(snapshot.at_unix_ms));
+        format!("{:.19}Z ({left} from now)", rfc3339(at).unwrap_or_default())
+    });
+    let size = if volume.size.is_some() { size(volume) } else { "size unknown".to_owned() };
+    one_line(&format!("{} on {}: {}{since}, {size}, kept until {until}", data.was, host(snapshot, volume), data.kind))
 }
 
 /// `40s ago on host-b`; empty for a volume without such copies.
@@ -99,7 +110,7 @@ pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
         let users = Vec::from_iter(volume.services.iter().cloned().chain(foreign));
         let mut row = vec![
             title(volume).into(),
-            Cell::state(&volume.state),
+            Cell::state(volume.set_aside.as_ref().map_or(&volume.state, |data| &data.kind)),
             host(snapshot, volume).into(),
             volume.docker_name.as_str().into(),
             size(volume).into(),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
 use proto::compat::versions::{
-    CONTENTS, DNS_ZONE, IMAGE_UPDATES, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, RELEASE_SOURCES,
+    CONTENTS, DNS_ZONE, IMAGE_UPDATES, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, RELEASE_SOURCES, UNATTENDED,
 };
 use proto::id::BlobDigest;
 use proto::needs::Grants;
@@ -106,9 +106,11 @@ fn context(cluster: &Deployment, whole: &Loaded, partial: bool) -> v1::ApplyProj
 }
 
 /// For a source or an assistant: fails for the first notice so far that stops it, or else returns its warnings.
-fn judge_notices(session: &Session, policy: ShipPolicy<'_>) -> Result<Vec<String>, Failure> {
+/// A plan lists its obstacles instead.
+fn judge_notices(session: &Session, policy: ShipPolicy<'_>, purpose: Purpose) -> Result<Vec<String>, Failure> {
+    let counts = |kind| policy.stops_in_doubt && (purpose == Purpose::Apply || kind != NoticeKind::Obstacle);
     let that = |choice| {
-        let noticed = session.terminal.noticed.iter().filter(|_| policy.stops_in_doubt);
+        let noticed = session.terminal.noticed.iter().filter(|(kind, _)| counts(*kind));
         noticed.filter(move |(kind, _)| kind.unattended(policy.is_strict) == choice).map(|(_, text)| text.clone())
     };
     match that(Unattended::Stop).next() {
@@ -131,6 +133,10 @@ pub async fn prepare(
     let (whole, selected) = (loaded, selection::of_project(loaded, &args.services, args.no_deps)?);
     let (loaded, partial) = (&*selected, !args.services.is_empty());
     let mut cluster = Deployment::of(client, &loaded.spec.name).await?;
+    if crate::confinement::is_on() && cluster.state_version < UNATTENDED {
+        let why = "this cluster is too old to refuse an assistant's apply that would give a service other data";
+        return Err(Failure::refused(why).hint("ask the user to run `ctl cluster upgrade`"));
+    }
     session.terminal.brevity.begin(&cluster.known_notices);
     // After the wait, `data_notes` says more of it.
     let is_said_later = |kind| kind == compose::NoticeKind::AnonymousVolume && purpose == Purpose::Apply && !may_wait;
@@ -143,7 +149,7 @@ pub async fn prepare(
     let cluster = &cluster;
     let shipment = Shipment { client, cluster, args, policy, purpose, take_over };
     let context = context(cluster, whole, partial);
-    judge_notices(session, policy)?;
+    judge_notices(session, policy, purpose)?;
     check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
     if args.no_deps {
         selection::check_dependencies(&loaded.spec, cluster.release.as_ref())?;
@@ -202,7 +208,8 @@ pub async fn prepare(
         grants,
         noted,
         context: v1::ApplyProjectRequest {
-            source_warnings: judge_notices(session, policy)?,
+            source_warnings: judge_notices(session, policy, purpose)?,
+            stop_in_doubt: crate::confinement::is_on(),
             known_notices: session.terminal.brevity.hashes(),
             ..context
         },

@@ -68,7 +68,7 @@ pub fn agent_config(config: &DevConfig) -> agent::Config {
         labels: config.labels.clone(),
         allow: allowed(config),
         deny: BTreeSet::new(),
-        advertised: Default::default(),
+        advertised: agent::fingerprint::Advertised { deletes_at_once: true, ..Default::default() },
         log_limits: Default::default(),
         build_limits: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),

@@ -122,6 +122,10 @@ fn what(command: &Command) -> Option<What> {
             let (call, project, object, detail) = super::image_updates::describe(change)?;
             about(call, project, object, detail)
         }
+        Command::ChangeSetAside { change } => {
+            let (call, project, object, detail) = super::volume::deleted::describe(change)?;
+            about(call, project, object, detail)
+        }
         Command::ChangeExport { name, change } => {
             let (call, project, detail) = super::exports::describe(change)?;
             about(call, project, format!("export/{name}"), detail)

@@ -245,6 +245,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         }
         Command::ChangePreview { parent, change } => preview::change(state, parent, change),
         Command::ChangeImages { change } => image_updates::change(state, change),
+        Command::ChangeSetAside { change } => volume::deleted::change(state, change),
         Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),
         Command::ChangeCopies { change } => volume::change_copies(state, change, follower::create),

@@ -136,6 +136,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         };
         state.record(key, kind, format!("{what} was on node {name}, which was removed"));
     }
+    super::volume::deleted::forget_on(state, id);
     state.inventories.remove(&id);
     state.identities.remove(&Subject::Agent(id));
     state.revoked_nodes.remove(&id);

@@ -75,6 +75,7 @@ fn make(state: &mut State, planned: &Planned) -> Result<(), Refused> {
         Change::ForgetProject { project } => forget_project(state, project, reason),
         Change::RemoveVolume { volume } => remove_volume(state, volume),
         Change::ForgetVolume { volume } => forget_volume(state, volume, reason),
+        Change::PurgeVolume { node, kept_as } => volume::deleted::expire(state, *node, kept_as, reason),
         Change::ForgetBlob { digest } => state.blobs.remove(digest).map(drop).ok_or("it no longer exists"),
         Change::DecideOrphan { node, container, verdict } => decide_orphan(state, *node, container, *verdict, reason),
     }
@@ -243,6 +244,9 @@ fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), 
         return Err("the node is in that state already");
     }
     let mut node = (**node).clone();
+    if let Reachability::Down { since, .. } = node.reachability {
+        volume::deleted::follow_return(state, id, since);
+    }
     node.reachability =
         if up { Reachability::Up } else { Reachability::Down { since: state.clock, since_wall: state.wall } };
     node.modified = state.revision;
@@ -292,6 +296,9 @@ fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
         return Err("it must be kept");
     }
     let mut volume = (**volume).clone();
+    if !volume.removing {
+        volume::deleted::keep(state, &volume);
+    }
     volume.removing = true;
     volume.modified = state.revision;
     state.insert_volume(volume);
@@ -299,8 +306,9 @@ fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
 }
 
 fn forget_volume(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {
-    volume::forget(state, key).ok_or("it no longer exists")?;
+    let volume = volume::forget(state, key).ok_or("it no longer exists")?;
     state.record(key, EventKind::VolumeRemoved, reason.to_string());
+    volume::deleted::follow_removal(state, &volume);
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use proto_model::compat::versions::KNOWN_NOTICES;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::limits::REPLICAS_MAX;
 use proto_model::release_source::ReleaseSource;
+use proto_model::source::Unattended;
 use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
@@ -74,6 +75,11 @@ pub(super) fn put(
     {
         *state = before;
         return Outcome::Rejected(Rejection::Inadmissible(problems));
+    }
+    if let Some((_, doubt)) = notices.that(Unattended::Stop).find(|_| context.stops_in_doubt) {
+        let why = format!("{doubt}. Nothing was changed; a person must apply this with ctl");
+        *state = before;
+        return Outcome::Rejected(Rejection::WrongState(why));
     }
     if state.version >= KNOWN_NOTICES && matches!(outcome, Outcome::Project { changed: true, .. }) {
         keep_notices(state, &name, &notices, omitted, context.source_warnings.is_none());
@@ -157,6 +163,7 @@ fn delete_kept(state: &mut State, name: &ProjectName) -> Outcome {
     }
     let going: Vec<&Arc<Volume>> = kept.iter().filter(|v| !v.removing).collect();
     for volume in &going {
+        volume::deleted::keep(state, volume);
         state.insert_volume(Volume { removing: true, modified: state.revision, ..(***volume).clone() });
     }
     done(state, had_paths || !going.is_empty())

@@ -40,6 +40,7 @@ fn content(command: &Command) -> u64 {
         | Command::ChangeCopies { .. }
         | Command::ChangePreview { .. }
         | Command::ChangeImages { .. }
+        | Command::ChangeSetAside { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
         // The digest of a password is salted.
         Command::ChangeSettings { project, change: SettingsChange::PutLogin { registry, login } } => {

@@ -15,6 +15,7 @@ pub mod host_path;
 pub mod notices;
 pub mod origin;
 pub mod promotion;
+pub mod recover;
 pub mod replaced_data;
 pub mod restore;
 pub mod restore_test;

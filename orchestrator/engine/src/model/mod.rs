@@ -8,6 +8,7 @@ pub mod clocks;
 pub mod console;
 pub mod copies;
 pub mod data;
+pub mod deleted;
 pub mod event;
 pub mod export;
 pub mod gateway;

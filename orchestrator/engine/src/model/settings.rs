@@ -13,10 +13,13 @@ pub struct ClusterSettings {
     /// Registries are asked for newer images once a day. `None`, as after an upgrade, is off. Since State version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_checks: Option<bool>,
+    /// How long a deleted volume is kept. `None` means the default. Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_deleted_ms: Option<u64>,
 }
 
 impl Default for ClusterSettings {
     fn default() -> Self {
-        ClusterSettings { lost_after_ms: LEASE_MS, auto_rebalance: false, image_checks: None }
+        ClusterSettings { lost_after_ms: LEASE_MS, auto_rebalance: false, image_checks: None, keep_deleted_ms: None }
     }
 }

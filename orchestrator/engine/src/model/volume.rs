@@ -75,6 +75,9 @@ pub struct Volume {
     /// Its services went on without it. It is kept, and ties nothing to its node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub abandoned: bool,
+    /// When it was last abandoned. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub abandoned_at: Option<Wall>,
     /// It is being copied: no task may have it. The lock ends by itself, in case the operator's ctl has died.
     #[serde(default, skip_serializing_if = "is_default")]
     pub locked_until: Option<Time>,
@@ -116,6 +119,9 @@ pub struct Volume {
     /// scrubbed, so its snapshots seed no previews. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_unconfirmed: bool,
+    /// It was recovered for a project that has not been applied again yet, and has a holder. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaits_project: bool,
     /// The epoch in which an operator has last confirmed its data. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub confirmed_in: Epoch,

@@ -4,7 +4,7 @@
 
 use proto_model::assignment::Desired;
 use proto_model::id::NodeId;
-use proto_model::inventory::{Inventory, PREVIOUS};
+use proto_model::inventory::{DELETED, Inventory, PREVIOUS};
 use proto_model::spec::{PortMode, PortSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -61,6 +61,7 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         }
     }
     nodes.extend(State::volumes_changed(before, after).flatten().flatten().map(|volume| volume.key.node));
+    nodes.extend(State::deleted_changed(before, after));
     for [old, new] in State::projects_changed(before, after) {
         // A new task's kept paths depend on who has made its release.
         let services = new.into_iter().flat_map(|project| after.services_of(&project.name));
@@ -120,5 +121,6 @@ fn forwarded(service: Option<&Arc<Service>>) -> Vec<&PortSpec> {
 
 /// The volumes that are held without a record, each with its project.
 fn previous(inventory: &Inventory) -> impl Iterator<Item = (&String, &String)> {
-    inventory.found.iter().filter(|(name, _)| name.contains(PREVIOUS)).map(|(name, found)| (name, &found.project))
+    let set_aside = inventory.found.iter().filter(|(name, _)| name.contains(PREVIOUS) || name.contains(DELETED));
+    set_aside.map(|(name, found)| (name, &found.project))
 }

@@ -70,7 +70,8 @@ impl AssignmentProjection {
                 .collect(),
             forwards: self.forwards.to_vec(),
             verdicts: host.verdicts.clone(),
-            remove_volumes: self.data.to_remove(node),
+            remove_volumes: self.data.to_remove(state, node),
+            keep_removed_as: self.data.to_keep(node),
             asked_data: self.data.asked(state, node),
             hold_volumes: self.data.held(state, node),
         })

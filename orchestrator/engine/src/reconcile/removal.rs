@@ -32,6 +32,10 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             draft.change(Change::ForgetVolume { volume: volume.key.clone() }, Vec::new(), reason);
         }
     }
+    for deleted in state.expired_volumes(draft.now) {
+        let change = Change::PurgeVolume { node: deleted.node(), kept_as: deleted.kept_as.clone() };
+        draft.change(change, Vec::new(), Reason::DeletionExpired);
+    }
 }
 
 fn remove_service(draft: &mut Draft<'_>, service: &Service) {
@@ -87,7 +91,8 @@ fn can_take_over(state: &State, new: &Service, now: Time) -> bool {
 
 pub(super) fn deadlines(work: &Worklist) -> impl Iterator<Item = Time> {
     let new = work.services().flat_map(|old| successors(&work.state, old));
-    new.flat_map(|new| work.state.tasks_of(&new.key).filter_map(|task| done_at(new, task, false)))
+    let ready = new.flat_map(|new| work.state.tasks_of(&new.key).filter_map(|task| done_at(new, task, false)));
+    ready.chain(work.state.deleted_volumes().filter_map(|deleted| deleted.until()))
 }
 
 fn has_running_dependants(draft: &Draft<'_>, key: &ServiceKey) -> bool {

@@ -166,7 +166,9 @@ impl State {
 
     /// Whether `ctl delete project --volumes` leaves this copy alone, whoever uses it.
     pub fn outlives_deletion(&self, volume: &Volume) -> bool {
-        volume.external || volume.key.data_name().is_some()
+        // The standby copy would go with the record, and only the volume itself can be set aside.
+        let needs_standby = self.is_volume_lost(volume) && volume.standby.present_mirror().is_some();
+        volume.external || volume.key.data_name().is_some() || needs_standby && self.time_to_keep(volume).is_some()
     }
 
     /// Whether deleting its project with its volumes removes this copy.

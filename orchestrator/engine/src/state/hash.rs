@@ -66,6 +66,7 @@ impl State {
                 + &of_all(self.previews())
                 + &of_all(Some(&self.clocks).filter(|clocks| **clocks != Default::default()).into_iter())
                 + &of_all(self.deleted_by.iter())
+                + &of_all(self.deleted_volumes())
                 + &of_all(self.image_checks.by_lookup.iter())
                 + &of_all(self.projects().flat_map(|project| &project.images))
                 + &of_all(self.projects().flat_map(|project| &project.update_backups)),

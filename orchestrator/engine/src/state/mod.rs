@@ -8,6 +8,7 @@ mod audit;
 pub(crate) mod clients;
 mod clocks;
 mod data;
+mod deleted;
 mod events;
 mod guarded;
 pub(crate) mod hash;
@@ -41,6 +42,7 @@ use std::sync::Arc;
 
 use super::model::clocks::Clocks;
 use super::model::copies::BackupTarget;
+use super::model::deleted::DeletedVolume;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
 use super::model::images::ImageChecks;
@@ -124,6 +126,8 @@ pub struct State {
     pub(crate) deleted_by: OrdMap<ProjectName, Option<String>>,
     pub(crate) clocks: Clocks,
     pub(crate) image_checks: ImageChecks,
+    /// By `DeletedVolume::kept_as`.
+    pub(crate) deleted_volumes: OrdMap<(String, NodeId), Arc<DeletedVolume>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,

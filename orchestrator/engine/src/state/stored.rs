@@ -16,6 +16,7 @@ use super::clients::Clients;
 use super::events;
 use crate::model::clocks::Clocks;
 use crate::model::copies::BackupTarget;
+use crate::model::deleted::DeletedVolume;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
 use crate::model::images::ImageChecks;
@@ -112,6 +113,8 @@ pub(super) struct StoredState {
     clocks: Clocks,
     #[serde(default, skip_serializing_if = "is_default")]
     image_checks: ImageChecks,
+    #[serde(default, skip_serializing_if = "is_default")]
+    deleted_volumes: OrdMap<(String, NodeId), Arc<DeletedVolume>>,
 }
 
 impl StoredState {
@@ -128,7 +131,7 @@ macro_rules! with_shared_fields {
             address_cooldowns, clients, next_task, authority, tokens, identities, revoked_nodes, recovery, audit,
             servers, removed_servers, sealing, gateway, settings, removed_nodes, inventories, volume_grants,
             artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews,
-            clocks, lineage, deleted_by, image_checks)
+            clocks, lineage, deleted_by, image_checks, deleted_volumes)
     };
     ($from:ident, $to:ident { $($own:ident),+ }, $($shared:ident),+) => {
         $to { $($own,)+ $($shared: $from.$shared),+ }

@@ -25,7 +25,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         let host = &node.info.hostname;
         found.extend(outage(state, node, moment).map(|condition| (key(host), condition)));
         // What a lost node said last still holds, as far as anybody knows: its loss must not be an all-clear.
-        found.extend(disk(node).map(|condition| (disk_key(host), condition)));
+        found.extend(disk(state, node).map(|condition| (disk_key(host), condition)));
         found.extend(clone(state, node, moment).map(|condition| (format!("clone/{host}"), condition)));
         found.extend(certificate(node).map(|condition| (format!("certificate/{host}"), condition)));
     }
@@ -53,7 +53,7 @@ fn outage(state: &State, node: &Node, moment: &Moment) -> Option<Condition> {
     Some(Condition::new((kind, Warning, delay_ms), host.clone(), None, words))
 }
 
-fn disk(node: &Node) -> Option<Condition> {
+fn disk(state: &State, node: &Node) -> Option<Condition> {
     let (host, conditions) = (&node.info.hostname, &node.conditions);
     let (grade, is, cause, next) = match (conditions.disk_problem.as_str(), conditions.disk_warning.as_str()) {
         ("", "") => return None,
@@ -68,7 +68,9 @@ fn disk(node: &Node) -> Option<Condition> {
         }
     };
     let summary = format!("a disk of {host} is {is}");
-    let words = Words { summary, cause: cause.to_owned(), next: next.to_owned(), command: command(host) };
+    let gain = crate::set_aside::space_to_gain(state, node.info.id);
+    let next = gain.map_or(next.to_owned(), |gain| format!("{next}; {gain}"));
+    let words = Words { summary, cause: cause.to_owned(), next, command: command(host) };
     Some(Condition::new(grade, host.clone(), None, words))
 }
 

@@ -10,6 +10,7 @@ mod grouping;
 mod hosts;
 mod image_summary;
 mod origins;
+mod purges;
 mod restore;
 mod rises;
 mod schedules;
@@ -78,6 +79,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     certificates::find(state, moment.wall, &mut found);
     clocks::find(state, moment, &mut found);
     tokens::find(state, moment.wall, &mut found);
+    purges::find(state, moment.now, &mut found);
     zone::find(state, &mut found);
     restore::find(state, &mut found);
     found.retain(|_, condition| condition.alert.project.as_ref().is_none_or(|name| state.policy(name).raises_alerts));

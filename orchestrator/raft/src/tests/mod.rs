@@ -14,6 +14,7 @@ mod sample_clones;
 mod sample_commits;
 mod sample_console;
 mod sample_data;
+mod sample_deleted;
 mod sample_exports;
 mod sample_git;
 mod sample_hosts;

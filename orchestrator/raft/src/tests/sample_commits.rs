@@ -37,6 +37,7 @@ fn release(commit: &str, service: &str, mounts: Vec<Mount>) -> Command {
         context: Box::new(ApplyContext {
             variables_revision: Some(Revision(6)),
             leftovers: ["old".parse().expect("a name")].into(),
+            stops_in_doubt: false,
             source_warnings: Some(vec!["a setting is ignored".to_owned()]),
             known_notices: [7].into(),
         }),

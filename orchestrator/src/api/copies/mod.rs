@@ -5,6 +5,7 @@ mod detached;
 mod images;
 mod moves;
 mod plans;
+mod recover;
 mod runs;
 mod targets;
 
@@ -32,6 +33,7 @@ type Progressing = Flow<v1::CopyProgress>;
 impl Copies for Api {
     type MoveVolumesStream = Progressing;
     type PromoteVolumeStream = Progressing;
+    type RecoverVolumeStream = Progressing;
     type PutBackupTargetStream = Progressing;
     type RunBackupStream = Progressing;
     type TestBackupsStream = Progressing;
@@ -46,6 +48,11 @@ impl Copies for Api {
     async fn promote_volume(&self, request: Request<v1::PromoteVolumeRequest>) -> Answer<Progressing> {
         let (call, request) = admit_change(request)?;
         Ok(detached::if_asked(request.detach, moves::promote(self, &call, request).await?))
+    }
+
+    async fn recover_volume(&self, request: Request<v1::RecoverVolumeRequest>) -> Answer<Progressing> {
+        let (call, request) = admit_change(request)?;
+        recover::run(self, &call, request).await
     }
 
     async fn put_backup_target(&self, request: Request<v1::PutBackupTargetRequest>) -> Answer<Progressing> {

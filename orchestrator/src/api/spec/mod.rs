@@ -18,7 +18,7 @@ use crate::engine::model::Asker;
 use crate::engine::notice::{NOTICES_KEPT, NoticeKind, Notices};
 use crate::explain::gateway_ports;
 use proto::command;
-use proto::compat::versions::{KNOWN_NOTICES, RELEASE_SOURCES};
+use proto::compat::versions::{KNOWN_NOTICES, RELEASE_SOURCES, UNATTENDED};
 use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
@@ -53,6 +53,9 @@ pub(super) fn admit(
     let caller = call.caller();
     let (knows_variables, is_old_client) = (request.knows_variables, request.variables_revision.is_none());
     let preview = Some(Revision(request.preview_id)).filter(|id| id.0 != 0);
+    if request.stop_in_doubt && state.version() < UNATTENDED {
+        return Err(Status::failed_precondition("`stop_in_doubt` needs all servers to be upgraded first"));
+    }
     let mut context =
         unattended::context(&request, state, caller).map_err(|error| errors::invalid(unreadable(error).collect()))?;
     let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, partial, source, .. } = request;

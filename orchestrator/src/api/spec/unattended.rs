@@ -32,6 +32,7 @@ pub(super) fn context(
         leftovers: leftovers.collect::<Result<_, _>>()?,
         source_warnings: matches!(caller, Caller::Source { .. }).then(|| request.source_warnings.clone()),
         known_notices: request.known_notices.iter().take(NOTICES_KEPT).copied().collect(),
+        stops_in_doubt: request.stop_in_doubt,
     })
 }
 
@@ -43,6 +44,9 @@ pub(super) fn add_notices(
     notices: &mut Notices,
     is_old_client: bool,
 ) -> Result<(), Status> {
+    if let Some((_, text)) = notices.that(Unattended::Stop).find(|_| context.stops_in_doubt) {
+        return Err(Status::failed_precondition(text));
+    }
     let Some((warnings, source)) = context.source_warnings.as_mut().zip(state.source(project)) else { return Ok(()) };
     if let Some(attempt) = source.running().filter(|_| is_old_client) {
         let reads_env = state.settings_of(Some(project)).is_some_and(|settings| settings.reads_committed_env);

@@ -164,3 +164,5 @@ pub const SYNC_STANDBY: u32 = 13;
 pub const WAL_ARCHIVE: u32 = 13;
 /// Registries are checked for newer images, which `auto_update` installs. A rollback rejects the digests that it leaves.
 pub const IMAGE_UPDATES: u32 = 13;
+/// A deleted volume is set aside for a while, and can be recovered.
+pub const DELETED_VOLUMES: u32 = 13;

@@ -8,17 +8,24 @@ use crate::exit::{Exit, Failure};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterSettingsArgs) -> Result<Exit, Failure> {
-    let lost_after_ms = args.lost_after.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+    let [lost_after_ms, keep_deleted_ms] = [args.lost_after, args.keep_deleted]
+        .map(|time| time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
     let (auto_rebalance, image_checks) = (args.auto_rebalance, args.image_checks);
-    let request = v1::ConfigureClusterRequest { request: None, lost_after_ms, auto_rebalance, image_checks };
+    let request =
+        v1::ConfigureClusterRequest { request: None, lost_after_ms, auto_rebalance, image_checks, keep_deleted_ms };
     let settings = session.client().await?.call(request).await?;
-    if image_checks.is_some() && settings.image_checks.is_none() {
-        let failure = Failure::refused("this cluster is too old for --image-checks, so that setting was ignored");
+    let ignored = [
+        (image_checks.is_some() && settings.image_checks.is_none(), "image-checks"),
+        (keep_deleted_ms.is_some() && settings.keep_deleted_ms.is_none(), "keep-deleted"),
+    ];
+    if let Some((_, name)) = ignored.iter().find(|(is_ignored, _)| *is_ignored) {
+        let failure = Failure::refused(format!("this cluster is too old for the setting {name}, so it was ignored"));
         return Err(failure.hint("upgrade the cluster with `ctl cluster upgrade`"));
     }
     session.terminal.line(&format!("lost-after      {}", proto::duration::age(settings.lost_after_ms)))?;
     session.terminal.line(&format!("auto-rebalance  {}", settings.auto_rebalance))?;
     session.terminal.line(&format!("image-checks    {}", settings.image_checks.unwrap_or_default()))?;
+    session.terminal.line(&format!("keep-deleted    {}", proto::duration::age(settings.keep_deleted_ms())))?;
     Ok(Exit::Done)
 }
 

@@ -46,6 +46,7 @@ impl FakeCopies {
 impl copies_server::Copies for FakeCopies {
     type MoveVolumesStream = Progress;
     type PromoteVolumeStream = Progress;
+    type RecoverVolumeStream = Progress;
     type PutBackupTargetStream = Progress;
     type RunBackupStream = Progress;
     type TestBackupsStream = Progress;
@@ -58,6 +59,10 @@ impl copies_server::Copies for FakeCopies {
 
     async fn promote_volume(&self, request: Request<v1::PromoteVolumeRequest>) -> Answer<Progress> {
         self.answer(CopyCall::Promote(request.into_inner()))
+    }
+
+    async fn recover_volume(&self, request: Request<v1::RecoverVolumeRequest>) -> Answer<Progress> {
+        self.answer(CopyCall::Recover(request.into_inner()))
     }
 
     async fn put_backup_target(&self, request: Request<v1::PutBackupTargetRequest>) -> Answer<Progress> {

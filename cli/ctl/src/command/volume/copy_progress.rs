@@ -81,7 +81,9 @@ fn after_unknown_outcome(ctl: &CommandLine, call: &CopyCall) -> String {
         CopyCall::Verify(_) | CopyCall::Test(_) => return "run the command again".to_owned(),
         CopyCall::PutTarget(_) => command!("backup target list"),
         CopyCall::Backup(_) => command!("backup list"),
-        CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Restore(_) => command!("volume list"),
+        CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Recover(_) | CopyCall::Restore(_) => {
+            command!("volume list")
+        }
     };
     format!(
         "see `{}` and `{ctl} events` for the outcome before you run the command again",
@@ -97,8 +99,9 @@ pub fn say_previous(session: &mut Session, names: &[String]) {
     let ctl = session.ctl();
     session.terminal.notes(names.iter().map(|name| {
         format!(
-            "the data that was replaced is kept in Docker volume `{name}`. When you no longer need it, delete it \
-             permanently with `{}`",
+            "the data that was replaced is kept in Docker volume `{name}`. Bring it back with `{}`, or delete it \
+             with `{}`",
+            command!("{} volume recover {}", ctl, name),
             command!("{} volume remove {}", ctl, name)
         )
     }));

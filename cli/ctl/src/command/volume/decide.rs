@@ -10,6 +10,7 @@ use super::choice::{ChosenVolume, choose, copies, inventory, project_of, say_sti
 use super::users::warn_of_migrations;
 use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
 use crate::command::delete::confirm;
+use crate::command::set_aside::{deleted_names, say_deleted};
 use crate::exit::{Exit, Failure};
 use crate::name::object;
 use crate::output::volumes::{describe_copy, host, size};
@@ -111,6 +112,7 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
         return Err(failure.hint(format!("did you mean {title}? `ctl volume list` shows what it contains")));
     }
     let is_it = |other: &&v1::Volume| (&other.node, &other.docker_name) == (&volume.node, &volume.docker_name);
+    let is_purge = volume.state() == Some(VolumeState::Deleted);
     if !args.choice.yes && session.terminal.can_ask {
         let (snapshot, _) = inventory(&client, &volume.project, true).await?;
         let same_name = snapshot.volumes.iter().filter(|other| other.docker_name == volume.docker_name);
@@ -124,18 +126,23 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
         let holds = snapshot.volumes.iter().find(is_it).map(size).unwrap_or_default();
         let effect = match is_path(&volume.docker_name) {
             true => format!("{title}: the cluster will stop tracking this host path; its files are kept"),
+            false if is_purge => format!("{title}: this deleted volume will be destroyed for good (size: {holds})"),
             false => format!("{title}: this volume will be deleted with all its data (size: {holds}); {others}"),
         };
         if !agrees(session, &args.choice, &effect)? {
             return Ok(Exit::Refused);
         }
     }
+    let earlier = deleted_names(&client, &volume.project).await?;
     client
         .change_volume(&volume, if args.force { VolumeAction::ForceRemove } else { VolumeAction::Remove }, "")
         .await?;
     let end = Instant::now() + REMOVED_WITHIN;
     loop {
-        let records = client.snapshot(&volume.project, 0).await?.volumes;
+        let records = match is_purge {
+            true => client.volumes(&volume.project, false).await?.unwrap_or_default().volumes,
+            false => client.snapshot(&volume.project, 0).await?.volumes,
+        };
         let mut own = records
             .iter()
             .filter(is_it)
@@ -150,7 +157,7 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
             Some(_) => {
                 return Err(Failure::refused(format!(
                     "{title} was not removed, because a container mounts it; find the container with `ctl \
-                     volume list`, remove it, and try again"
+                     volume list`, remove it, and try again. If there is none, the agent's log says why it cannot be set aside"
                 )));
             }
         }
@@ -159,8 +166,15 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
     let stays = is_path(&volume.docker_name) || snapshot.volumes.iter().any(|other| is_it(&other));
     session.terminal.line(&format!(
         "{title} is {}",
-        if stays { "no longer tracked by the cluster; its files are kept" } else { "removed" }
+        match (stays, is_purge) {
+            (true, _) => "no longer tracked by the cluster; its files are kept",
+            (false, true) => "removed for good",
+            (false, false) => "removed",
+        }
     ))?;
+    if !stays && !is_purge {
+        say_deleted(session, &client, &[&volume], &earlier).await?;
+    }
     Ok(Exit::Done)
 }
 

@@ -1,5 +1,5 @@
 //! `ctl volume`: `list` shows what nodes have, `copy` backs up, restores and moves, `promote` turns to a standby
-//! copy, `evacuate` empties a node for a drain, and `decide` does the rest.
+//! copy, `evacuate` empties a node for a drain, `recover` brings data back, and `decide` does the rest.
 
 mod choice;
 mod copy;
@@ -8,6 +8,7 @@ mod decide;
 pub(super) mod evacuate;
 mod outcome;
 mod promote;
+mod recover;
 mod users;
 
 pub(super) use choice::ready_node;
@@ -29,6 +30,7 @@ pub async fn run(session: &mut Session, command: &VolumeCommand) -> Result<Exit,
         VolumeCommand::Move(args) => copy::relocate(session, args).await,
         VolumeCommand::Use(args) => decide::use_copy(session, args).await,
         VolumeCommand::Abandon(choice) => decide::abandon(session, choice).await,
+        VolumeCommand::Recover(choice) => Box::pin(recover::run(session, choice)).await,
         VolumeCommand::Remove(args) => decide::remove(session, args).await,
         VolumeCommand::Share(args) => {
             decide::grant(session, &args.volume, if args.revoke { Unshare } else { Share }, &args.project).await
@@ -57,6 +59,9 @@ async fn list(session: &mut Session, scope: &InProject, output: Output) -> Resul
         _ => super::get::render(Kind::Volumes, &snapshot, output, None),
     };
     session.terminal.print(&text)?;
+    if matches!(output.format, Format::Table | Format::Wide) {
+        super::set_aside::say(session, &snapshot, &snapshot.volumes);
+    }
     session.terminal.notes(snapshot.volumes.iter().flat_map(volumes::copy_problems));
     Ok(Exit::Done)
 }

@@ -215,6 +215,8 @@ pub struct Volume {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     size_is_partial: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    set_aside: Option<SetAside>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     standby: Option<CopyStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<CopyStatus>,
@@ -437,6 +439,18 @@ impl From<&v1::Server> for Server {
     }
 }
 
+#[derive(Debug, Clone, Serialize)]
+struct SetAside {
+    kind: String,
+    was: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until: Option<String>,
+    recover_command: String,
+    remove_command: String,
+}
+
 impl From<&v1::Volume> for Volume {
     fn from(v: &v1::Volume) -> Volume {
         Volume {
@@ -452,6 +466,14 @@ impl From<&v1::Volume> for Volume {
             allowed_writers: v.allowed_writers.clone(),
             size_bytes: v.size.map(|size| size.bytes),
             size_is_partial: v.size.is_some_and(|size| size.partial),
+            set_aside: v.set_aside.clone().map(|data| SetAside {
+                kind: data.kind,
+                was: data.was,
+                since: data.since_unix_ms.and_then(rfc3339),
+                until: data.until_unix_ms.and_then(rfc3339),
+                recover_command: data.recover_command,
+                remove_command: data.remove_command,
+            }),
             standby: v.standby.as_ref().map(CopyStatus::from),
             backup: v.backup.as_ref().map(CopyStatus::from),
             restore_test: v.restore_test.as_ref().map(CopyStatus::from),

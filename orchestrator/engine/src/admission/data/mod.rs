@@ -79,6 +79,10 @@ fn too_many_names(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Opti
 
 fn check(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>], one: &Wanted<'_>) -> Option<FieldProblem> {
     let Wanted { need, location, .. } = one;
+    if state.is_name_of_deleted(&need.name) {
+        let message = format!("{need} holds deleted data, which would expire while it is in use");
+        return Some(problem(&one.field(), &message, "an admin can bring that data back with `ctl volume recover`"));
+    }
     let copies = state.copies(&spec.name, &need.name);
     if copies.iter().any(|copy| copy.removing) && !copies.iter().any(|copy| copy.is_live()) {
         return Some(problem(

@@ -93,6 +93,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::StepJobs { .. }
             | Command::StepLoad { .. }
             | Command::ChangeCopies { .. }
+            | Command::ChangeSetAside { .. }
             | Command::ChangePreview { .. }
     ) || matches!(command, Command::ChangeImages { change } if matches!(**change, ImageChange::Update { .. }));
     let why = if state.has_gone_back() {
@@ -138,6 +139,7 @@ fn distrust_backup(state: &mut State) {
     state.image_checks.by_lookup.clear();
     // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.
     edit_all(&mut state.volumes, |volume| (volume.removing, volume.locked_until) = (false, None));
+    super::volume::deleted::distrust(state);
     // A node that has answered a question must answer it again.
     edit_all(&mut state.inventories, |inventory| inventory.asked.clear());
     edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));

@@ -5,9 +5,9 @@ use proto_model::id::NodeId;
 use proto_model::inventory::{Found, describe, is_path};
 use std::sync::Arc;
 
-use super::by_key;
 use super::edit::{abandon, forget, new_record, replace_content, retry_blocked, update};
 use super::records::follow_manifest;
+use super::{by_key, deleted};
 use crate::apply::{Refused, completions, done};
 use crate::command::VolumeAction;
 use crate::copies::Group;
@@ -24,6 +24,9 @@ use crate::state::{CONTENTS, State};
 const LOCK_MS: u64 = 30_000;
 
 pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: VolumeAction) -> Outcome {
+    if let Some(name) = key.data_name().filter(|name| state.is_name_of_deleted(name)) {
+        return change_deleted(state, key, name, action);
+    }
     let checked = match state.has_inventories() {
         true => record(state, key, action).and_then(|volume| {
             // An archive is about to be restored, and the next pass would copy it over the standby copy.
@@ -67,6 +70,25 @@ pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: Volum
     }
     follow_manifest(state, &key.project);
     done(state, true)
+}
+
+/// A deleted volume never gets a record, so no task can be given it.
+fn change_deleted(state: &mut State, key: &VolumeKey, name: &str, action: VolumeAction) -> Outcome {
+    let host = state.node_name(key.node);
+    let result = match state.deleted_volume(key.node, name).filter(|one| *one.project() == key.project).cloned() {
+        None => Err("does not exist; `ctl volume list` shows the volumes".to_owned()),
+        Some(one) if matches!(action, VolumeAction::Remove | VolumeAction::ForceRemove) => {
+            deleted::purge_now(state, &one)
+        }
+        Some(_) => Err(format!(
+            "is deleted; bring it back with `{}`",
+            command!("ctl volume recover {}/{} --node {}", key.project, name, host)
+        )),
+    };
+    match result {
+        Ok(()) => done(state, true),
+        Err(why) => Outcome::Rejected(Rejection::WrongState(format!("volume {}/{name} on {host} {why}", key.project))),
+    }
 }
 
 /// The record of a copy, or a new one for a copy that only its node's inventory has.
@@ -178,6 +200,9 @@ fn check_removal(state: &State, volume: &Volume, force: bool) -> Result<(), Stri
     if !state.is_node_up(key.node) {
         return Err("cannot be removed while its node is lost".into());
     }
+    if state.time_to_keep(volume).is_some() && state.is_volume_lost(volume) {
+        would_be_wasted(state, volume).map_or(Ok(()), Err)?;
+    }
     if let Some(user) = state.found(key.node, name).and_then(|found| found.users.first()) {
         return Err(format!(
             "is mounted by the container `{}`, which Wherry does not manage; remove that container first",
@@ -202,6 +227,9 @@ fn remove(state: &mut State, volume: &Volume) {
         forget(state, &volume.key);
         state.record(&volume.key, EventKind::VolumeForgotten, format!("on {}", state.node_name(volume.key.node)));
     } else {
+        if !volume.removing {
+            deleted::keep(state, volume);
+        }
         update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (true, false));
     }
 }

@@ -2,7 +2,7 @@
 
 use proto_model::assignment::Desired;
 use proto_model::compat::causes::Cause;
-use proto_model::compat::versions::{CONTENTS, OWN_SNAPSHOTS};
+use proto_model::compat::versions::{CONTENTS, DELETED_VOLUMES, OWN_SNAPSHOTS};
 use proto_model::id::NodeId;
 use proto_model::inventory::Found;
 use std::sync::Arc;
@@ -42,7 +42,8 @@ pub(super) fn replace_content(state: &mut State, key: &VolumeKey) {
 }
 
 pub(super) fn abandon(state: &mut State, key: &VolumeKey) {
-    update(state, key, |volume| (volume.abandoned, volume.is_primary) = (true, false));
+    let at = (state.version() >= DELETED_VOLUMES).then_some(state.wall);
+    update(state, key, |volume| (volume.abandoned, volume.abandoned_at, volume.is_primary) = (true, at, false));
     let message = format!("the copy on {} is kept but not used; see `ctl volume list`", state.node_name(key.node));
     state.record(key, EventKind::VolumeAbandoned, message);
 }

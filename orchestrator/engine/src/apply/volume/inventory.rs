@@ -4,6 +4,7 @@ use proto_model::id::NodeId;
 use proto_model::inventory::{Found, Inventory, describe};
 use std::sync::Arc;
 
+use super::deleted;
 use super::edit::{retry_blocked, update};
 use crate::apply::done;
 use crate::model::{EventKind, Volume};
@@ -29,6 +30,7 @@ pub(in crate::apply) fn report(state: &mut State, node: NodeId, inventory: &Inve
         }
         announce(state, &before, volume);
     }
+    deleted::follow_inventory(state, node);
     done(state, true)
 }
 
@@ -61,6 +63,8 @@ pub(in crate::apply) fn keep_refused(state: &mut State, node: NodeId, names: &[S
         update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (false, true));
         let message =
             format!("the volume was not removed from {}, because a container mounts it", state.node_name(node));
-        state.record(&volume.key, EventKind::VolumeKept, message);
+        let or = deleted::pending(state, &volume).map_or("", |_| ", or its directory cannot be set aside");
+        state.record(&volume.key, EventKind::VolumeKept, message + or);
     }
+    deleted::follow_refusals(state, node, names);
 }

@@ -8,6 +8,7 @@
 mod actions;
 mod by_key;
 mod copies;
+pub(super) mod deleted;
 mod edit;
 mod grants;
 mod inventory;

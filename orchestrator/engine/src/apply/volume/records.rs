@@ -168,6 +168,10 @@ pub(in crate::apply) fn before_new_services(state: &mut State, spec: &ProjectSpe
         return Vec::new();
     }
     let notices = release_leftovers(state, spec);
+    let recovered = state.volumes_in(&spec.name).filter(|volume| volume.awaits_project);
+    for key in Vec::from_iter(recovered.map(|volume| volume.key.clone())) {
+        update(state, &key, |volume| volume.awaits_project = false);
+    }
     if state.project(&spec.name).is_none() {
         adopt_anonymous_volumes(state, spec);
     }

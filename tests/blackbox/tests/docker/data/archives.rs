@@ -41,6 +41,7 @@ fn a_damaged_archive_is_refused(host: &Host) {
 }
 
 fn the_previous_content_is_kept(host: &Host) {
+    host.ok("ctl cluster settings --keep-deleted 0s");
     for (archive, before, after) in [("plain.tar", "newer", "plain"), ("ours.tar", "plain", "saved")] {
         let said = host.sh(&format!("ctl volume restore p/data {archive} --yes")).expect(0).err;
         let previous = host.ok("docker volume ls -q | grep previous");

@@ -33,6 +33,7 @@ fn data_follow_their_task_whole_or_not_at_all() {
     ctl(first, "volume move data --to pi-2").expect(0);
     eventually("it runs there with its data", || content(1) == original);
     assert!(ctl(first, "volume remove data").expect(1).err.contains("several volumes"));
+    ctl(first, "cluster settings --keep-deleted 0s").expect(0);
     ctl(first, "volume remove data --node pi").expect(0);
     eventually("the old copy is gone", || first.engine.docker(&["volume", "ls", "-q"]).is_empty());
 

@@ -62,6 +62,7 @@ fn images_arrive_before_a_move_stops_anything() {
     // The hint works: a stopped service needs no image.
     eventually("the first host has no task left", || first.ok("docker ps -aq --filter name=app-pulled").is_empty());
     first.ok(&format!("docker rmi -f $(docker images -q {REGISTRY}/private | sort -u); {logout}"));
+    first.ok("ctl cluster settings --keep-deleted 0s");
     first.ok(&format!("ctl volume remove app/data --node {} --yes", Cluster::node_name(0)));
     eventually("its old copy is gone", || !first.ok("ctl volume list -p app").lines().any(|row| row.contains(" pi ")));
     first.refuses(&relocate(0), "`ctl stop app/pulled`");

@@ -173,6 +173,7 @@ fn play(cluster: &mut Cluster, commits: &Commits, victim: Victim, way: Way, roun
 /// Each failover leaves one, and they would fill the hosts' disks.
 fn remove_abandoned_volumes(cluster: &Cluster) {
     let first = &cluster.hosts[0];
+    eventually("deleted volumes are not kept", || first.sh("ctl cluster settings --keep-deleted 0s").exit == 0);
     for volume in items(first, "volumes").iter().filter(|volume| volume["state"] == "abandoned") {
         let remove = format!("ctl volume remove {} --node {} --yes", volume["name"], volume["node"]);
         eventually(&remove, || first.sh(&remove).exit == 0);

@@ -1,5 +1,6 @@
 //! Makes up what agents report: what they would if they did as assigned, and what a faulty one might.
 
+use orchestrator::engine::model::deleted::DeletedPhase;
 use orchestrator::engine::model::{Node, Task};
 use orchestrator::engine::{Command, State, adoption, assignments, endpoints};
 use proto::assignment::Desired;
@@ -89,7 +90,9 @@ fn inventory(state: &State, node: NodeId, asked: BTreeSet<String>) -> Inventory 
             (volume.docker_name.clone(), found)
         },
     );
-    Inventory { asked, found: found.collect(), ..Inventory::default() }
+    let kept = state.deleted_volumes().filter(|one| one.node() == node && one.phase != DeletedPhase::Purging);
+    let kept = kept.map(|one| (one.kept_as.clone(), Found { project: one.project().to_string(), ..Found::default() }));
+    Inventory { asked, found: found.chain(kept).collect(), ..Inventory::default() }
 }
 
 pub(super) fn answers(draw: &Draw<'_>) -> Answers {

@@ -14,6 +14,7 @@
 
 mod agents;
 mod data;
+mod deleted;
 mod draw;
 mod followers;
 mod images;
@@ -62,6 +63,7 @@ type Topic = fn(&Draw<'_>) -> Command;
 
 const FOLLOWER_STEPS: usize = 24;
 const IMAGE_STEPS: usize = 40;
+const DELETION_STEPS: usize = 30;
 
 const TOPICS: [Topic; 24] = [
     projects::put,
@@ -177,6 +179,7 @@ impl Simulated for CommandWorld {
         }
         self.follow_database()?;
         self.update_images()?;
+        self.delete_volumes()?;
         self.restart_replica().map(|()| 0)
     }
 
@@ -236,6 +239,23 @@ impl CommandWorld {
                 4 => self.deliver_late()?,
                 5 => self.mishap()?,
                 _ => self.make_up_about(images::change)?,
+            }
+        }
+        self.views.look(&self.state, &self.observer, self.now, self.wall);
+        Ok(())
+    }
+
+    /// A deletion takes several rounds of the leader and the nodes.
+    fn delete_volumes(&mut self) -> Result<(), String> {
+        let commands = self.draw(deleted::set_up);
+        self.propose_all(commands)?;
+        for _ in 0..DELETION_STEPS {
+            self.pass_time();
+            match self.rng.range(0, 19) {
+                0..11 => self.lead().and_then(|()| self.report())?,
+                11 => self.mishap()?,
+                12 => self.deliver_late()?,
+                _ => self.make_up_about(deleted::change)?,
             }
         }
         self.views.look(&self.state, &self.observer, self.now, self.wall);

@@ -111,6 +111,7 @@ fn release(draw: &Draw<'_>, project: &ProjectName) -> Command {
     spec.services.retain(|_, _| draw.chance(850));
     let source = Some(ReleaseSource { commit: attempt.commit.clone(), dirty: Some(false), ..Default::default() });
     let context = Box::new(ApplyContext {
+        stops_in_doubt: draw.is_odd(),
         source_warnings: Some(vec![draw.text()]),
         known_notices: [attempt.number].into(),
         ..Default::default()

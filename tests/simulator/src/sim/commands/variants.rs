@@ -3,6 +3,7 @@
 use orchestrator::engine::command::{Enrolling, VolumeAction};
 use orchestrator::engine::model::console::{ConsoleChange, SignInProof};
 use orchestrator::engine::model::copies::{CopyChange, CopyKind, SwitchCause};
+use orchestrator::engine::model::deleted::SetAsideChange;
 use orchestrator::engine::model::export::ExportChange;
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::images::ImageChange;
@@ -63,6 +64,7 @@ impl Kind for Variant {
             all_of::<PreviewChange>,
             all_of::<RecoveryStep>,
             all_of::<SealedPart>,
+            all_of::<SetAsideChange>,
             all_of::<SettingsChange>,
             all_of::<SignInProof>,
             all_of::<SourceChange>,
@@ -137,6 +139,7 @@ fn within(command: &Command) -> Vec<Variant> {
         Command::ChangeArtifact { change, .. } => vec![of(change)],
         Command::ChangeSettings { change, .. } => vec![of(change)],
         Command::ChangeExport { change, .. } => vec![of(change)],
+        Command::ChangeSetAside { change } => vec![of(change)],
         Command::ChangeImages { change } => vec![of(change)],
         Command::ChangePreview { change, .. } => vec![of(change)],
         Command::ChangeSource { change, .. } => match &**change {

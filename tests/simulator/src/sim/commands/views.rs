@@ -153,6 +153,12 @@ fn cluster(state: &State, now: Time, wall: Wall) {
         pools::used_by_all(state, pool);
     }
     gateway::unknown_ports(state);
+    for deleted in state.deleted_volumes() {
+        explain::set_aside::of(state, deleted.project(), deleted.node(), &deleted.kept_as);
+    }
+    for volume in state.volumes() {
+        explain::set_aside::of(state, &volume.key.project, volume.key.node, &volume.docker_name);
+    }
     jobs::next_look_ms(state, wall);
     image_updates::due(state, now, wall);
     alerts::image_summary(state, now, wall);

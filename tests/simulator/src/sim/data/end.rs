@@ -44,6 +44,7 @@ impl DataWorld {
             let volume = || world.state.volumes().find(|volume| volume.removing).map(|volume| volume.key.title());
             project.or_else(volume).map(|left| format!("{left} is not deleted"))
         })?;
+        self.wait_for(DataWorld::left_of_deleted)?;
         Ok(rested_ms)
     }
 

@@ -30,7 +30,12 @@ pub enum Effect {
     Started(String),
     /// The agent's last check has refused a step, with this message.
     Blocked(String),
-    Deleted(String, DataCopy),
+    Deleted {
+        name: String,
+        copy: DataCopy,
+        /// The volume that has got its content.
+        kept_as: Option<String>,
+    },
     DeletionRefused,
 }
 
@@ -134,7 +139,13 @@ impl Host {
                     return Some(Effect::DeletionRefused);
                 }
                 self.memory.settle_volume(&name, Removal::Done, now);
-                return self.docker.copies.remove(&name).map(|copy| Effect::Deleted(name, copy));
+                let copy = self.docker.copies.remove(&name)?;
+                let kept_as = set.keep_removed_as.get(&name).map(|kept| kept.name.clone());
+                self.docker
+                    .copies
+                    .extend(kept_as.clone().map(|kept_as| (kept_as, DataCopy { labelled: true, ..copy.clone() })));
+                self.docker.hold(&set.hold_volumes);
+                return Some(Effect::Deleted { name, copy, kept_as });
             }
         }
         None

@@ -9,6 +9,7 @@
 //! Plans, assignments, statuses and inventories are each late at random, but a call to Docker takes no time and does
 //! not fail. Anonymous volumes, global services, `on_lost`, shared storage and moves are not part of this simulation.
 
+mod deleted;
 pub(super) mod docker;
 mod edits;
 mod end;
@@ -21,12 +22,13 @@ mod truth;
 
 use agent::engine::Action;
 use orchestrator::engine::model::Ranges;
+use orchestrator::engine::model::deleted::SetAsideChange;
 use orchestrator::engine::{Command, Outcome, Plan, STATE_VERSION, Stamped, State, apply, assignments};
 use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::LeaderTerm;
 use proto::id::{ClusterId, NodeId, SessionId};
 use proto::needs::Permission;
-use proto::node::{FEATURE_PREPARE, FEATURE_VOLUMES, NodeInfo};
+use proto::node::{FEATURE_PREPARE, FEATURE_SET_ASIDE, FEATURE_VOLUMES, NodeInfo};
 use proto::revision::{Time, Wall};
 use std::fmt::Arguments;
 
@@ -67,6 +69,7 @@ pub struct DataWorld {
     proposed: Option<Plan>,
     hosts: Vec<Host>,
     truth: Truth,
+    promises: deleted::Promises,
     entries: u64,
     seen: Seen<Trouble>,
     trace: Trace,
@@ -100,6 +103,7 @@ impl Simulated for DataWorld {
             leader: LeaderTerm::begin(&State::empty(), Time(0)),
             proposed: None,
             truth: Truth::default(),
+            promises: Default::default(),
             entries: 0,
             seen: Seen::default(),
             trace,
@@ -118,6 +122,9 @@ impl Simulated for DataWorld {
                 16 => self.prune()?,
                 17 if self.rng.chance(600) => self.lose_data(),
                 _ => self.change_foreign_container(),
+            }
+            if self.state.deleted_volumes().next().is_some() && self.rng.chance(200) {
+                self.change_deleted();
             }
             for _ in 0..self.rng.range(0, self.params.pause_max) {
                 self.tick()?;
@@ -139,9 +146,13 @@ impl DataWorld {
     fn bootstrap(&mut self) {
         self.commit(Command::Bootstrap { cluster: ClusterId(7), ranges: Ranges::default() });
         self.commit(Command::RaiseVersion { to: STATE_VERSION });
+        self.commit(Command::ChangeSetAside {
+            change: SetAsideChange::Configure { keep_deleted_ms: deleted::KEEP_MS },
+        });
         for id in Vec::from_iter(self.hosts.iter().map(|host| host.id)) {
-            let features =
-                [FEATURE_PREPARE, FEATURE_VOLUMES, Permission::HostPaths.feature()].map(str::to_owned).into();
+            let features = [FEATURE_PREPARE, FEATURE_SET_ASIDE, FEATURE_VOLUMES, Permission::HostPaths.feature()]
+                .map(str::to_owned)
+                .into();
             self.commit(Command::RegisterNode {
                 info: NodeInfo { features, ..node_info(id, format!("host{}", id.0)) },
             });
@@ -278,10 +289,7 @@ impl DataWorld {
                 });
                 self.say(format_args!("{why}"));
             }
-            Effect::Deleted(name, copy) => {
-                self.seen.count(Trouble::VolumeDeleted);
-                self.truth.deleted(&self.state, *node, &name, &copy)?;
-            }
+            Effect::Deleted { name, copy, kept_as } => self.check_removal(*node, &name, &copy, kept_as)?,
             Effect::DeletionRefused => self.seen.count(Trouble::DeletionRefused),
         }
         Ok(())

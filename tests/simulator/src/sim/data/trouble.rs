@@ -27,6 +27,8 @@ pub enum Trouble {
     CopyAbandoned,
     CopyRemoved,
     RemovalForced,
+    Recovered,
+    PurgeAsked,
     VolumeShared,
     WriterAllowed,
     // What happens on hosts.
@@ -44,6 +46,7 @@ pub enum Trouble {
     BlockedByLoss,
     BlockedByWriter,
     VolumeDeleted,
+    Purged,
     DeletionRefused,
     RanAtTheEnd,
 }
@@ -56,7 +59,7 @@ impl Kind for Trouble {
         let volumes = [DeletedWithData, CopyChosen, EmptyChosen, CopyAbandoned, CopyRemoved, RemovalForced];
         let hosts = [VolumeShared, WriterAllowed, NodeLost, NodeReturned, Pruned, DataLost, ForeignWriter, ForeignTwin];
         let refusals = [ApplyRefused, CommandRefused, FoundDataUsed, PruneSpared, BlockedByLoss, BlockedByWriter];
-        let results = [VolumeDeleted, DeletionRefused, RanAtTheEnd];
+        let results = [Recovered, PurgeAsked, VolumeDeleted, Purged, DeletionRefused, RanAtTheEnd];
         edits.into_iter().chain(services).chain(volumes).chain(hosts).chain(refusals).chain(results)
     }
 }

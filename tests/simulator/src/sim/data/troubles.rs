@@ -60,6 +60,7 @@ impl DataWorld {
             } else if let Some(copy) = self.hosts[at].docker.destroy(&name) {
                 self.say(format_args!("a prune deletes {name} from {node}"));
                 self.seen.count(Trouble::Pruned);
+                self.check_prune(node, &name)?;
                 if is_informed {
                     self.truth.pruned(node, &name, &copy)?;
                 }

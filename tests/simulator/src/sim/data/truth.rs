@@ -170,6 +170,11 @@ impl Truth {
         }
     }
 
+    /// A deleted volume is back, and is the project's own again.
+    pub fn recovered(&mut self, project: &ProjectName, name: &str) {
+        self.of(name).declared.insert(project.clone(), false);
+    }
+
     pub fn share(&mut self, name: &str) {
         self.of(name).is_shared = true;
     }
