@@ -1,6 +1,7 @@
 //! Every limit of the orchestrator's engine is crossed. A rule in `conventions` fails for one that no test names.
 
 mod batches;
+mod deleted_volumes;
 mod followers;
 mod histories;
 mod images;
@@ -10,6 +11,7 @@ mod lineage;
 mod maintenance;
 mod predecessors;
 mod previews;
+mod recovered_volumes;
 mod restores;
 mod sizes;
 mod sources;
