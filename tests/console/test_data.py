@@ -119,3 +119,19 @@ def test_a_standby_copy_is_promoted_once_its_host_is_lost(cluster, ada):
             expect_data(cluster, "ledger/db", "copied")
         until("the host is back", lambda: cluster.items("get nodes", name="pi-3", state="ready"))
     assert cluster.items("get audit", who="operator/ada", call="PromoteVolume")
+
+
+def test_a_deleted_volume_is_shown_with_its_expiry_and_a_command_that_brings_it_back(cluster, ada):
+    project = {"name": "attic", "services": {"db": with_volume("data", "== pi-2")}, "volumes": {"data": {}}}
+    with cluster.running(project):
+        write(cluster, "attic/db", "kept")
+        ada.go("/volumes")
+        cluster.ctl("delete project attic --volumes --yes")
+        row = ada.role("table", "Set aside").get_by_role("row").filter(has_text="attic/data")
+        expect(row).to_contain_text("deleted")
+        expect(row).not_to_contain_text("You remove it")
+        assert ada.barriers() == []
+        cluster.ctl("volume recover" + row.locator("code").first.inner_text().partition("volume recover")[2])
+        expect(row).to_have_count(0)
+        cluster.apply(project)
+        expect_data(cluster, "attic/db", "kept")

@@ -8,7 +8,8 @@ const STATES = {
   busy: `starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun
     building rolling-out seeding resetting`,
   good: "running ready done complete succeeded in-use given up-to-date deployed current",
-  idle: "sleeping stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
+  idle: `sleeping stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced
+    replaced deleted`,
 };
 const ORDER = /** @type {Tone[]} */ (Object.keys(STATES));
 const TONES = new Map(ORDER.flatMap((tone) => STATES[tone].split(/\s+/).map((state) => [state, tone])));

@@ -2,14 +2,14 @@
 
 import { volumeActions } from "../actions/data.js";
 import { h } from "../core/dom.js";
-import { bytes, dateAndTime } from "../core/format.js";
+import { bytes, dateAndTime, invocation } from "../core/format.js";
 import { query } from "../data/query.js";
 import { findNode, worstFirst } from "../data/states.js";
 import { searched, searchField } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
 import { empty, gaps, heading, lines, notice, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
-import { age, aside, hostLink, serviceLink, state } from "../ui/text.js";
+import { age, aside, command, hostLink, serviceLink, state } from "../ui/text.js";
 
 /** Measuring walks through all files, so it is done rarely. */
 const MEASURE_EVERY_MS = 5 * 60_000;
@@ -28,15 +28,16 @@ export function open({ signal }) {
     everyMs: MEASURE_EVERY_MS,
     followsChanges: false,
   });
+  const present = query("History/ListVolumes", {}, signal, { everyMs: LIST_EVERY_MS });
   /** @type {Query<Api.ListBackupsResponse> | undefined} */
   let backups;
   return (snapshot) => {
     if (snapshot.volumes.some((volume) => volume.wal)) {
       backups ??= query("Copies/ListBackups", {}, signal, { everyMs: LIST_EVERY_MS, followsChanges: false });
     }
-    const listed = measured.value?.volumes ?? [];
-    const sizes = new Map(listed.map((volume) => [keyOf(volume), volume.size]));
-    const volumes = [...snapshot.volumes, ...listed.filter((volume) => volume.state === "unmanaged")].map((volume) => ({
+    const sizes = new Map(measured.value?.volumes.map((volume) => [keyOf(volume), volume.size]));
+    const unrecorded = present.value?.volumes.filter(({ state }) => state === "unmanaged" || state === "deleted");
+    const volumes = [...snapshot.volumes, ...(unrecorded ?? [])].map((volume) => ({
       ...volume,
       size: sizes.get(keyOf(volume)),
       state:
@@ -50,13 +51,13 @@ export function open({ signal }) {
       }),
       table({
         name: "Volumes",
-        rows: shown,
+        rows: shown.filter((volume) => !volume.set_aside),
         key: keyOf,
         columns: {
           Volume: (volume) => [nameOf(volume), aside(volume.path)],
           State: (volume) => state(volume.state),
           Host: (volume) => hostLink(snapshot, volume.node),
-          Size: ({ size }) => size && `${size.partial ? "over " : ""}${bytes(size.bytes)}`,
+          Size: sizeOf,
           "Used by": (volume) => users(snapshot, volume),
           "Standby copy": ({ standby }) => lastCopy(standby),
           Backup: ({ backup }) => lastCopy(backup),
@@ -66,11 +67,39 @@ export function open({ signal }) {
         none: empty("No volumes yet", "A volume appears here when a service first mounts it."),
       }),
       shown.map(problemsOfCopies),
+      shown.some((volume) => volume.set_aside) && setAside(snapshot, shown),
       backups && restorableTimes(backups),
       gaps(measured.error ? [`Sizes could not be measured: ${measured.error}`] : measured.value?.problems),
     ];
   };
 }
+
+/** @param {Api.Volume} volume */
+const sizeOf = ({ size }) => size && `${size.partial ? "over " : ""}${bytes(size.bytes)}`;
+
+/** @param {string} line */
+const commandHere = (line) => command(line.replace("ctl", () => invocation.ctl));
+
+/** @param {Api.Snapshot} snapshot @param {Api.Volume[]} volumes */
+const setAside = (snapshot, volumes) =>
+  section(
+    "Set aside",
+    table({
+      name: "Set aside",
+      pageFilter: "aside",
+      none: undefined,
+      rows: volumes.flatMap((volume) => (volume.set_aside ? [{ volume, data: volume.set_aside }] : [])),
+      key: ({ volume }) => keyOf(volume),
+      columns: {
+        Volume: ({ data }) => data.was,
+        State: ({ data }) => [state(data.kind), h("small", age(data.since_unix_ms))],
+        Host: ({ volume }) => hostLink(snapshot, volume.node),
+        Size: ({ volume }) => sizeOf(volume),
+        "Kept until": ({ data }) => (data.until_unix_ms ? dateAndTime(Number(data.until_unix_ms)) : "You remove it"),
+        "Bring back or remove": ({ data }) => [data.recover_command, data.remove_command].map(commandHere),
+      },
+    }),
+  );
 
 /** @param {Query<Api.ListBackupsResponse>} backups */
 const restorableTimes = ({ value, error }) =>
