@@ -4,9 +4,12 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 use tests_blackbox::docker::IMAGE;
-use tests_blackbox::docker::engine_kind::EngineKind;
+use tests_blackbox::docker::dev::project;
+use tests_blackbox::docker::engine_kind::{EngineKind, Engines};
 use tests_blackbox::docker::host::Host;
 use tests_blackbox::docker::quorum::eventually;
+
+use crate::data::setup::{delete_volume, hosts, mounting, put_row, row};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const PLANTED: &str = "planted-7c1f";
@@ -117,6 +120,40 @@ fn a_deployer_of_staging_deploys_there_and_only_reads_production() {
 
     host.ok("ctl operator revoke ada-helper");
     assert_ne!(helper.call("status", json!({}))["outcome"], "ok");
+}
+
+#[test]
+fn an_assistant_gives_no_service_an_empty_volume_and_names_the_faults_of_data_and_hosts() {
+    let cluster = hosts(2, Engines::Mixed);
+    let [first, second] = &cluster.hosts[..] else { unreachable!() };
+    let on = |node: &str, name: &str, key: &str| {
+        let place = format!("deploy: {{placement: {{constraints: [node.hostname=={node}]}}}}");
+        project(name, &[mounting("db", &[&format!("{key}:/data")], &place)]) + &format!("volumes: {{{key}: {{}}}}\n")
+    };
+    for (node, name) in [("pi-2", "far"), ("pi", "gone"), ("pi", "shared"), ("pi", "staging")] {
+        first.apply(&on(node, name, "data"));
+    }
+    put_row(first, "staging-db-1", "kept");
+    let helper = Assistant::set_up(first, "helper", "--role viewer --role deployer:staging", "auto");
+    first.write("app/compose.yaml", &on("pi", "staging", "renamed"));
+    let renamed = helper.call("apply", json!({"project": "staging", "present_release": 1}));
+    assert_says(&renamed, "refused-or-failed", "different data");
+    assert_eq!(row(first, "staging-db-1").as_deref(), Some("kept"));
+
+    delete_volume(first, "gone_data", "--filter volume=gone_data");
+    let writer = format!("docker run -d --name intruder --entrypoint sleep -v shared_data:/data {IMAGE} 999");
+    first.ok(&format!("{writer}; docker kill shared-db-1"));
+    let is_named = |name: &str, cause: &str| {
+        let answers = helper.calls(&[("status", json!({})), ("why", json!({"name": name}))]);
+        println!("{cause}: {}", answers[1]);
+        answers[1]["untrusted"]["output"].to_string().contains(cause)
+    };
+    eventually("the missing volume is named", || is_named("gone/db", "gone_data"));
+    eventually("the other writer is named", || is_named("shared/db", "intruder"));
+    second.engine.fill();
+    eventually("the full disk is named", || is_named("pi-2", "no space left"));
+    cluster.disconnect(1);
+    eventually("the dead host is named", || is_named("far/db", "pi-2 cannot be reached"));
 }
 
 #[test]

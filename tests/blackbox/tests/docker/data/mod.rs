@@ -3,6 +3,7 @@
 mod anonymous;
 mod archives;
 mod compose_labels;
+mod deleted;
 mod edits;
 mod location;
 mod neighbours;
