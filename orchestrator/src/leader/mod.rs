@@ -47,7 +47,7 @@ async fn lead(
     let Some(began) = raft.now() else { return };
     let mut term = LeaderTerm::begin(&states.borrow().clone(), began).with_slack(slack_ms());
     let first = states.borrow().clone();
-    let mut probes = host_probe::start(&first, raft.id());
+    let mut probes = host_probe::start(&first, raft);
     if first.version() >= FAILOVER && first.servers().nth(1).is_some() {
         // Only an event: nothing depends on it.
         let _ = raft.propose(None, Command::NoteLeader { id: raft.id() }).await;

@@ -51,6 +51,8 @@ fn three_servers_with_new_addresses_find_each_other() {
         third.sh("for n in 1 2 3 4 5 6 7 8 9; do curl -sfm 1 http://10.88.0.13:8000/; done").exit == 0
     });
     assert_eq!(Vec::from_iter(cluster.hosts.iter().map(running)), containers);
+    let events = ctl(third, "get events").expect(0).out;
+    assert!(!events.contains("node-down"), "a host with a new address was taken for gone: {events}");
 }
 
 #[test]
