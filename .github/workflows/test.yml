@@ -45,7 +45,7 @@ jobs:
             --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" \
             --volume "$RUNNER_TEMP/cache/target:/root/.cache/wherry-target" \
             --volume "$RUNNER_TEMP/cache/registry:/usr/local/cargo/registry" \
-            rust:1.95-bookworm sh -c \
+            rust:1.100-bookworm sh -c \
             'git config --global safe.directory /wherry && rustup component add clippy rustfmt && .ci/run "$1"' sh "$TARGET"
       - name: Make the build readable, and small enough for the cache
         run: |

@@ -36,7 +36,7 @@ pub fn connector(roots: Option<&str>) -> Result<TlsConnector, Failure> {
     if store.is_empty() && roots.is_none() {
         return Err("the leader's host has no root certificates; install the package ca-certificates".into());
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = proto::peer::crypto_provider();
     let chains = WebPkiServerVerifier::builder_with_provider(store.into(), provider.clone()).build()?;
     let verifier = Arc::new(Verifier { chains, given });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
@@ -101,7 +101,7 @@ pub fn proxy_for(url: &hyper::Uri) -> Option<Intercept> {
         .http(of(&["http_proxy", "all_proxy"]))
         .https(of(&["https_proxy", "HTTPS_PROXY", "all_proxy"]))
         .no(of(&["no_proxy", "NO_PROXY"]));
-    proxies.build().intercept(url).filter(|proxy| proxy.uri().scheme_str() == Some("http"))
+    proxies.build_lossy().intercept(url).filter(|proxy| proxy.uri().scheme_str() == Some("http"))
 }
 
 /// How a request is sent.
@@ -204,11 +204,11 @@ mod tests {
             &base64::prelude::BASE64_STANDARD,
             if is_trusted { own.clone() } else { certificate().0 },
         );
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = rustls::ServerConfig::builder_with_provider(proto::peer::crypto_provider());
         let config =
             config.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(vec![own], key)?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let proxies = Matcher::builder().https(format!("http://ada:secret@{}", listener.local_addr()?)).build();
+        let proxies = Matcher::builder().https(format!("http://ada:secret@{}", listener.local_addr()?)).build_lossy();
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await?;
             let head = read_head(&mut stream).await;

@@ -4,7 +4,6 @@
 //! either, so it would keep all that its last busy moment has needed.
 
 use std::cell::Cell;
-use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Builder;
@@ -12,8 +11,6 @@ use tokio::runtime::Builder;
 const COLLECT_EVERY: Duration = Duration::from_secs(10);
 /// With tokio's 10 s, a few periodic calls keep all threads of a burst alive, and with them their heaps.
 const BLOCKING_THREADS_KEPT: Duration = Duration::from_secs(1);
-/// mimalloc's option `generic_collect`: it collects a thread's heap after so many allocations of more than 1 KiB.
-const ALLOCATIONS_PER_COLLECTION: usize = 10_000;
 
 /// For a runtime with several threads, all drivers, and a heap that shrinks again.
 pub fn runtime_builder() -> Builder {
@@ -26,18 +23,13 @@ fn collect_if_due() {
     thread_local!(static COLLECTED_AT: Cell<Instant> = Cell::new(Instant::now()));
     if COLLECTED_AT.get().elapsed() >= COLLECT_EVERY {
         COLLECTED_AT.set(Instant::now());
-        collect();
+        mimalloc::collect(false);
     }
-}
-
-/// Calling `mi_collect` would need unsafe code, which this workspace forbids. This takes a fraction of a millisecond.
-fn collect() {
-    (0..ALLOCATIONS_PER_COLLECTION).for_each(|_| drop(black_box(Vec::<u8>::with_capacity(2 << 10))));
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::time::{Duration, Instant};
 
     #[global_allocator]
     static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -57,7 +49,7 @@ mod tests {
         while anonymous_mib() > full - 150 {
             assert!(Instant::now() < end, "{} of {full} MiB are still in use", anonymous_mib());
             std::thread::sleep(Duration::from_secs(1));
-            collect();
+            mimalloc::collect(false);
         }
     }
 }

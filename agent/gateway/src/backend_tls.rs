@@ -9,7 +9,6 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -56,8 +55,8 @@ impl AsyncWrite for BackendTls {
 }
 
 fn config(http2: bool, ca: Option<&str>) -> Result<Arc<ClientConfig>, Error> {
-    let builder =
-        ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
+    let builder = ClientConfig::builder_with_provider(crate::certificate::crypto_provider())
+        .with_safe_default_protocol_versions()?;
     let verifying = match ca {
         Some(pem) => {
             let mut roots = RootCertStore::empty();
@@ -106,7 +105,7 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        crate::certificate::crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -127,8 +126,8 @@ mod tests {
             [(&own, &own, true), (&other, &own, false), (&elsewhere, &elsewhere, false)]
         {
             let key = PrivatePkcs8KeyDer::from(shown.signing_key.serialize_der());
-            let builder =
-                ServerConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
+            let builder = ServerConfig::builder_with_provider(crate::certificate::crypto_provider())
+                .with_safe_default_protocol_versions();
             let config =
                 builder.unwrap().with_no_client_auth().with_single_cert(vec![shown.cert.der().clone()], key.into());
             let (listener, ca) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), pem(trusted.cert.der()));

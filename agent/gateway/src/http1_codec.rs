@@ -67,7 +67,7 @@ pub fn write_request(head: &Parts, out: &mut Vec<u8>) {
 
 /// Takes the final response's head off `input`, after any interim ones. `None` until it is complete.
 pub fn read_head(input: &mut BytesMut, method: &Method) -> Result<Option<ResponseHead>, Malformed> {
-    while let Some(response) = read_one_head(input)? {
+    while let Some(mut response) = read_one_head(input)? {
         let (status, headers) = (response.status(), response.headers());
         let (is_coded, is_old) = (headers.contains_key(TRANSFER_ENCODING), response.version() == Version::HTTP_10);
         let body = match status {
@@ -85,6 +85,9 @@ pub fn read_head(input: &mut BytesMut, method: &Method) -> Result<Option<Respons
             && (!is_old || has_token(headers, &CONNECTION, "keep-alive"))
             && body != BodyState::UntilClosed
             && !(is_coded && headers.contains_key(CONTENT_LENGTH));
+        if is_coded {
+            response.headers_mut().remove(CONTENT_LENGTH);
+        }
         return Ok(Some(ResponseHead { response, body, is_kept }));
     }
     Ok(None)

@@ -8,7 +8,6 @@ use agent_mirror::Size;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 use proto::v1::MirrorListener;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{PrivatePkcs8KeyDer, ServerName};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -47,7 +46,7 @@ impl Listener {
         let socket = TcpListener::bind((address, 0)).await?;
         let made = rcgen::generate_simple_self_signed([SERVER_NAME.to_owned()]).map_err(io::Error::other)?;
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(proto::peer::crypto_provider())
             .with_protocol_versions(&[&TLS13])
             .and_then(|config| config.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key.into()))
             .map_err(io::Error::other)?;
@@ -108,7 +107,7 @@ pub async fn connect(to: &MirrorListener, size: Size, within: Duration) -> io::R
     let address: SocketAddr = to.address.parse().map_err(io::Error::other)?;
     let mut pinned = RootCertStore::empty();
     pinned.add(to.certificate.clone().into()).map_err(io::Error::other)?;
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider())).with_protocol_versions(&[&TLS13]);
+    let config = ClientConfig::builder_with_provider(proto::peer::crypto_provider()).with_protocol_versions(&[&TLS13]);
     let config = Arc::new(config.map_err(io::Error::other)?.with_root_certificates(pinned).with_no_client_auth());
     let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
     let acknowledged = async {

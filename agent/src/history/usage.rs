@@ -43,7 +43,7 @@ impl Sampler {
     pub async fn run(self) {
         // sled asks for 25 MiB of zeros and hardly touches them. On a heap that was in use, they would all be written.
         let _ = self.history.with_store(HistoryStore::open).await;
-        for round in 1.. {
+        for round in 1..=u64::MAX {
             let (at_ms, frame) = (now_ms(), self.sample().await);
             if round % STORE_EVERY == 0 {
                 let bytes = frame.encode_to_vec();

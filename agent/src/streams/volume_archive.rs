@@ -30,7 +30,7 @@ pub(super) fn start_mark() -> Vec<u8> {
 }
 
 pub(super) fn end_mark(hash: Sha256) -> Vec<u8> {
-    let mut mark = format!("wherry-volume-end sha256={:x}\n", hash.finalize()).into_bytes();
+    let mut mark = format!("wherry-volume-end sha256={}\n", proto::digest::hex(&hash.finalize())).into_bytes();
     mark.resize(END_MARK_BYTES, 0);
     mark
 }

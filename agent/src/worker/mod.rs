@@ -460,7 +460,7 @@ impl Worker {
         let deadline = self.set.as_ref().and_then(|set| next_deadline(set, &self.observed, &self.memory, self.now()));
         let deadline = deadline.map(|at| self.parts.clock.instant(at));
         let write = self.write_at.filter(|_| !self.writing);
-        let list = Some(self.list_at).filter(|_| !self.listing);
+        let list = (!self.listing).then_some(self.list_at);
         let is_awaited =
             self.memory.tasks.values().any(|task| (task.connected || task.is_registered()) && task.busy.is_none());
         let clients = is_awaited.then(|| Instant::now() + CLIENTS_EVERY);

@@ -75,7 +75,7 @@ fn scan_fault(text: &str, error: &ScanError) -> Fault {
             "define the anchor with `&NAME` before you use the alias",
         );
     }
-    let is_quote = matches!(error.kind(), ErrorKind::UnclosedQuotedScalar | ErrorKind::InvalidQuotedScalarIndent);
+    let is_quote = *error.kind() == ErrorKind::UnclosedQuotedScalar;
     let hint = match is_quote.then(|| turned_quote_before(text, at.line)).flatten() {
         Some((line, quote)) => {
             format!("an editor turned a quote on line {line} into {quote}: replace it with a plain quote")
@@ -105,9 +105,6 @@ fn plain_words(error: &ScanError) -> String {
             "a key must be followed by `:` on the same line".into()
         }
         ErrorKind::UnclosedQuotedScalar => "a quote is not closed".into(),
-        ErrorKind::InvalidQuotedScalarIndent => {
-            "a quote is not closed, or the text continues in a line that is not indented".into()
-        }
         ErrorKind::InvalidIndentation => "the indentation does not match any earlier line".into(),
         ErrorKind::ExpectedBlockMappingKey => "a key is expected here".into(),
         ErrorKind::ExpectedBlockSequenceEntry => "a `- ` is expected here".into(),
@@ -203,23 +200,23 @@ impl Builder {
         let line = u32::try_from(span.start.line()).unwrap_or(u32::MAX).max(1);
         let at = Mark { file: self.file, line, col: count(span.start.col()) };
         match event {
-            Event::DocumentStart(..) => self.start_document(at),
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::DocumentStart { .. } => self.start_document(at),
+            Event::Scalar { value, style, anchor_id, tag, .. } => {
                 let (is_string, merging) = meaning(at, tag.as_deref())?;
-                let plain = style == ScalarStyle::Plain && !is_string;
-                self.finish_node(Node { merging, ..scalar(text.into_owned(), plain, at) }, anchor, plain)
+                let plain = matches!(style, ScalarStyle::Plain { .. }) && !is_string;
+                self.finish_node(Node { merging, ..scalar(value.into_owned(), plain, at) }, anchor_id, plain)
             }
-            Event::SequenceStart(_, anchor, tag) => {
+            Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                 let (_, merging) = meaning(at, tag.as_deref())?;
                 self.start(Open { at, anchor, merging, content: Content::List(Vec::new()) })
             }
-            Event::MappingStart(_, anchor, tag) => {
+            Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 let (_, merging) = meaning(at, tag.as_deref())?;
                 let (entries, key, merges) = Default::default();
                 self.start(Open { at, anchor, merging, content: Content::Map { entries, key, merges } })
             }
-            Event::SequenceEnd | Event::MappingEnd => self.close(),
-            Event::Alias(id) => self.alias(id, at),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.close(),
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, at),
             _ => Ok(()),
         }
     }

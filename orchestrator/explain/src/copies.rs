@@ -177,7 +177,7 @@ fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String
 
 /// How to go on from a copy of a volume that is lost.
 pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<String> {
-    let title = Some(volume.key.title()).filter(|_| volume.is_live() && state.is_volume_lost(volume))?;
+    let title = (volume.is_live() && state.is_volume_lost(volume)).then(|| volume.key.title())?;
     if volume.is_reverted && state.is_node_up(volume.key.node) && !state.is_missing(volume) {
         return Some(reverted_words::choices(state, volume));
     }

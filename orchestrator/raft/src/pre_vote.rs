@@ -117,6 +117,7 @@ async fn is_leader_down(raft: &Raft, transport: &dyn Transport) -> bool {
     }
 }
 
+#[expect(clippy::result_large_err, reason = "the error is openraft's")]
 async fn look(raft: &Raft, own: u64) -> Result<ElectionView, Fatal<u64>> {
     raft.with_raft_state(move |state| {
         let membership = state.membership_state.effective();

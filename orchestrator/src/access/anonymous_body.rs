@@ -17,7 +17,7 @@ impl AnonymousBody {
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), Status> {
         let more = bytes.saturating_sub(FREE_BYTES + self.0);
         let add = |sum: usize| Some(sum + more).filter(|sum| *sum <= SUM_MAX_BYTES);
-        BUFFERED_BYTES.fetch_update(Relaxed, Relaxed, add).map_err(|_| {
+        BUFFERED_BYTES.try_update(Relaxed, Relaxed, add).map_err(|_| {
             Status::resource_exhausted("the server is reading too many large requests without a token; try again later")
         })?;
         self.0 += more;

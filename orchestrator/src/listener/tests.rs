@@ -45,7 +45,7 @@ impl Ca {
     }
 
     fn server(&self) -> Arc<ServerConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = proto::peer::crypto_provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(), provider.clone());
         let verifier = verifier.allow_unauthenticated().build().expect("a verifier");
         let leaf = self.leaf(ExtendedKeyUsagePurpose::ServerAuth);
@@ -59,7 +59,7 @@ impl Ca {
     }
 
     fn client(&self, leaf: Option<&Leaf>) -> TlsConnector {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = proto::peer::crypto_provider();
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("TLS 1.3")

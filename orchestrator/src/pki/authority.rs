@@ -138,7 +138,7 @@ impl Authority {
 pub fn server_config(own: &PeerIdentity) -> Result<ServerConfig, AuthorityError> {
     let tls = |e: &dyn std::fmt::Display| AuthorityError::Tls(e.to_string());
     let key = PrivateKey::from_pkcs8(&own.key)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = proto::peer::crypto_provider();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(own.authority.clone())).map_err(|e| tls(&e))?;
     // Clients need no certificate to enrol or to show a token; `access` decides.

@@ -146,7 +146,7 @@ impl SealingKey {
         let mut nonce = [0_u8; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(|e| SealError::Random(e.to_string()))?;
         let payload = Payload { msg: content, aad: label.0.as_bytes() };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload);
+        let sealed = self.cipher().encrypt(&XNonce::from(nonce), payload);
         let bytes = sealed.map_err(|_| SealError::Broken { digest: label.clone() })?;
         Ok(Content::Sealed { key_id: self.id.clone(), nonce: nonce.to_vec(), bytes })
     }
@@ -154,14 +154,12 @@ impl SealingKey {
     /// Decrypts and authenticates content encrypted with this key.
     pub fn open(&self, label: &BlobDigest, nonce: &[u8], bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let broken = || SealError::Broken { digest: label.clone() };
-        if nonce.len() != NONCE_BYTES {
-            return Err(broken());
-        }
+        let nonce = XNonce::try_from(nonce).map_err(|_| broken())?;
         let payload = Payload { msg: bytes, aad: label.0.as_bytes() };
-        self.cipher().decrypt(XNonce::from_slice(nonce), payload).map(Zeroizing::new).map_err(|_| broken())
+        self.cipher().decrypt(&nonce, payload).map(Zeroizing::new).map_err(|_| broken())
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {
-        XChaCha20Poly1305::new(Key::from_slice(self.key.as_slice()))
+        XChaCha20Poly1305::new(<&Key>::from(&*self.key))
     }
 }

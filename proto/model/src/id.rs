@@ -111,11 +111,13 @@ macro_rules! name_type {
 
 name_type!(
     /// A project: the unit of apply, rollback and naming; unique in the cluster.
-    ProjectName, check_project_name
+    ProjectName,
+    check_project_name
 );
 name_type!(
     /// A service within its project.
-    ServiceName, check_service_name
+    ServiceName,
+    check_service_name
 );
 
 macro_rules! hex_id {
@@ -142,15 +144,18 @@ macro_rules! hex_id {
 
 hex_id!(
     /// A host with an agent: random, written once in the agent's data directory.
-    NodeId, "node id"
+    NodeId,
+    "node id"
 );
 hex_id!(
     /// A control-plane member: random, written once in its data directory, never reused.
-    ServerId, "server id"
+    ServerId,
+    "server id"
 );
 hex_id!(
     /// Identifies a cluster: random, chosen at bootstrap, and checked on every connection.
-    ClusterId, "cluster id"
+    ClusterId,
+    "cluster id"
 );
 
 impl ClusterId {

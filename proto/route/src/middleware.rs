@@ -244,5 +244,18 @@ fn check_user(line: &str) -> Result<(), String> {
 pub fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
     let parsed = name.parse().ok().filter(|name: &HeaderName| !FRAMING.contains(&name.as_str()));
     let parsed = parsed.ok_or_else(|| format!("`{name}` is not a header that a route can set"))?;
-    Ok((parsed, value.parse().map_err(|_| format!("the value for `{name}` holds a control character"))?))
+    // Unlike `parse`, this accepts text beyond ASCII.
+    let value = HeaderValue::from_bytes(value.as_bytes());
+    Ok((parsed, value.map_err(|_| format!("the value for `{name}` holds a control character"))?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_value_may_have_any_text_but_no_control_character() {
+        assert_eq!(header("x-team", "Müller").unwrap().1.as_bytes(), "Müller".as_bytes());
+        assert!(header("x-team", "a\nb").is_err());
+    }
 }

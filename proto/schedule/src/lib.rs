@@ -118,7 +118,7 @@ pub fn rfc3339(unix_ms: u64) -> String {
 }
 
 fn display(unix_ms: u64, zone: &TimeZone) -> String {
-    let time = timestamp(unix_ms).unwrap_or(Timestamp::MAX).to_zoned(zone.clone());
+    let time = timestamp(unix_ms).unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone());
     time.strftime(if time.second() == 0 { "%Y-%m-%d %H:%M %Z" } else { "%Y-%m-%d %H:%M:%S %Z" }).to_string()
 }
 

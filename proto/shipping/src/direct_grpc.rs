@@ -79,7 +79,8 @@ impl DirectGrpc {
             reader.read_buf(&mut data).await.ok().filter(|count| *count > 0)?;
             Some((io::Result::Ok(Frame::data(framed(data.freeze()))), reader))
         });
-        let request = headers.fold(control_call("Session"), |request, (name, value)| request.header(name, value));
+        let request =
+            headers.fold(control_call("Session"), |request, (name, value)| request.header(name, value.as_bytes()));
         let request = request.body(StreamBody::new(messages).boxed_unsync()).map_err(io::Error::other)?;
         tokio::spawn(async move {
             // If the session ends early, so does the build, and it says why.

@@ -217,7 +217,7 @@ impl Dial {
     }
 
     fn config(&self) -> io::Result<ClientConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = super::crypto_provider();
         let verifier: Arc<dyn ServerCertVerifier> = match &self.trust {
             Trust::Pin(pin) => Arc::new(Pinned { pin: *pin, provider: provider.clone() }),
             Trust::Authority(der) => verifier_of(der, &provider).map_err(io::Error::other)?,

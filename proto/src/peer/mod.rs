@@ -19,6 +19,12 @@ pub use key::{KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_e
 #[cfg(target_os = "linux")]
 pub use memory::keep_memory_to_itself;
 
+/// The ciphers of every TLS connection.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange; see decision 0011")]
+pub fn crypto_provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
+}
+
 /// Where servers listen for operators.
 pub const OPERATORS_PORT: u16 = 7420;
 /// Where servers listen for agents.

@@ -221,7 +221,7 @@ async fn from(number: usize, address: SocketAddr) -> anyhow::Result<TcpStream> {
 
 async fn reset(address: SocketAddr) {
     let mut tick = tokio::time::interval(Duration::from_millis(1_000 / RESETS_PER_S));
-    for number in 0.. {
+    for number in 0..=usize::MAX {
         tick.tick().await;
         if let Ok(tcp) = from(number, address).await {
             let _ = tcp.set_zero_linger();
@@ -300,7 +300,7 @@ fn roots(dir: &Path) -> anyhow::Result<RootCertStore> {
 }
 
 fn server_config(dir: &Path) -> anyhow::Result<Arc<ServerConfig>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = proto::peer::crypto_provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(dir)?), provider.clone());
     let (chain, key) = leaf(dir, "server")?;
     let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13])?;
@@ -309,7 +309,7 @@ fn server_config(dir: &Path) -> anyhow::Result<Arc<ServerConfig>> {
 }
 
 fn connector(dir: &Path, is_known: bool) -> anyhow::Result<TlsConnector> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = proto::peer::crypto_provider();
     let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13])?;
     let config = config.with_root_certificates(roots(dir)?);
     let config = if is_known {

@@ -9,8 +9,9 @@ use std::path::PathBuf;
 /// The directory in which cargo has put the programs of the running test's profile.
 pub fn profile_directory() -> PathBuf {
     let own = std::env::current_exe().expect("a test knows its own program");
-    // Tests are in PROFILE/deps, programs in PROFILE.
-    own.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("it is in a directory").to_owned()
+    // Tests are in PROFILE/build/PACKAGE/HASH/out, programs in PROFILE.
+    let dir = own.parent().expect("it is in a directory");
+    dir.ancestors().nth(4).filter(|_| dir.ends_with("out")).unwrap_or(dir).to_owned()
 }
 
 /// Whether the programs under test are release builds, as in `make figures` and `make chaos`.

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    AccessFlags, BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
-    ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    AccessFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, Mode,
+    OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
+    ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::inodes::{Inodes, ROOT, Refused, Shown};
@@ -178,8 +178,8 @@ impl Mounted {
 }
 
 #[allow(clippy::cast_possible_truncation)]
-fn permissions(mode: u32, umask: u32) -> u16 {
-    (mode & !umask & 0o7777) as u16
+fn permissions(mode: Mode, umask: Mode) -> u16 {
+    (mode - umask).bits()
 }
 
 impl Filesystem for Mounted {
@@ -201,29 +201,12 @@ impl Filesystem for Mounted {
         }
     }
 
-    fn setattr(
-        &self,
-        _: &Request,
-        inode: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
-        _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
-        reply: ReplyAttr,
-    ) {
+    fn setattr(&self, _: &Request, inode: INodeNo, changes: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
         let set = self.with(|inodes| {
-            if let Some(mode) = mode {
-                inodes.set_mode(inode.0, permissions(mode, 0))?;
+            if let Some(mode) = changes.mode {
+                inodes.set_mode(inode.0, permissions(mode, Mode::empty()))?;
             }
-            if let Some(size) = size {
+            if let Some(size) = changes.size {
                 inodes.resize(inode.0, size)?;
             }
             inodes.shown(inode.0)
@@ -234,14 +217,36 @@ impl Filesystem for Mounted {
         }
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        umask: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         match self.with(|inodes| inodes.create(parent.0, name, permissions(mode, umask), true)) {
             Ok(shown) => reply.entry(&UNCACHED, &attributes(shown), Generation(0)),
             Err(error) => reply.error(error),
         }
     }
 
-    fn create(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, _: i32, reply: ReplyCreate) {
+    fn create(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        umask: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyCreate,
+    ) {
         match self.with(|inodes| inodes.create(parent.0, name, permissions(mode, umask), false)) {
             Ok(shown) => {
                 reply.created(&UNCACHED, &attributes(shown), Generation(0), FileHandle(0), FopenFlags::empty());
@@ -269,6 +274,7 @@ impl Filesystem for Mounted {
         to_parent: INodeNo,
         to: &OsStr,
         _: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         match self.with(|inodes| inodes.rename(parent.0, name, to_parent.0, to)) {
@@ -277,7 +283,7 @@ impl Filesystem for Mounted {
         }
     }
 
-    fn open(&self, _: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, inode: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         match self.with(|inodes| inodes.shown(inode.0)) {
             Ok(_) if held(&self.0).has_stale_cache => reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE),
             Ok(_) => reply.opened(FileHandle(0), FopenFlags::empty()),

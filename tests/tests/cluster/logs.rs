@@ -228,7 +228,7 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
     let writer = {
         let engine = engine.clone();
         tokio::spawn(async move {
-            for number in 0_u64.. {
+            for number in 0..=u64::MAX {
                 // Several of one time.
                 engine.set_now(Wall(now_ms()));
                 for part in 0..3 {

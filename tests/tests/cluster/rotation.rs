@@ -111,7 +111,7 @@ async fn kept(client: Client, tally: &Tally) {
     let of = &tally.0.kept;
     let why = v1::WhyRequest { service: Some(web()), ..Default::default() };
     let token = v1::CreateTokenRequest { kind: "agent".into(), uses: 1, valid_ms: 60_000, ..Default::default() };
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         tally.call(of, "the version", client.version().await);
         tally.call(of, "a snapshot", client.snapshot("shop", 10).await);
         tally.call(of, "why", client.call(why.clone()).await);

@@ -18,7 +18,7 @@ const FOREIGN: &[&str] = &[
     "already in progress", "no such container", "no such image", "no such network", "network {} not found",
     "no such volume", "no such exec instance", "bytes remaining", "permission denied", "invalid HTTP",
     "has active endpoints", "cannot exec in a paused container", "NOT_STARTED", "container process: ", "exec: ",
-    "not found", ": unknown", "invalid reference format", "Error unpacking", "credentials not found",
+    "not found", ": unknown", "invalid reference format", "Error unpacking", "credentials not found", "client version ",
     // BuildKit and Dockerfiles.
     "failed to prepare extraction snapshot", "does not exist: not found", "context canceled", "exit code: 137",
     "--mount=", "--from", "dockerfile parse error", "unknown ",

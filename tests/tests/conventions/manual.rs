@@ -47,7 +47,7 @@ fn dead_links(page: &File) -> Vec<String> {
 /// The first word that is neither a subcommand nor a flag, where it would have to be one.
 fn unknown_word<'a>(ctl: &Command, words: &[&'a str]) -> Option<&'a str> {
     // Options may come before the verb.
-    let leading = words.chunks_exact(2).take_while(|pair| pair[0].starts_with('-')).count() * 2;
+    let leading = words.as_chunks::<2>().0.iter().take_while(|pair| pair[0].starts_with('-')).count() * 2;
     let (mut command, mut words) = (ctl, words[leading..].iter().copied());
     while let Some(word) = words.next() {
         let takes_operands = command.get_positionals().next().is_some();

@@ -74,7 +74,8 @@ impl Authority {
             }
             RecordType::TXT => {
                 let values = self.challenges.iter().filter(|(name, _)| *name == question.name);
-                values.map(|(_, value)| record(CHALLENGE_TTL_S, RData::TXT(TXT::new(vec![value.clone()])))).collect()
+                let texts = values.filter_map(|(_, value)| TXT::try_new([value.as_bytes()].into_iter()).ok());
+                texts.map(|text| record(CHALLENGE_TTL_S, RData::TXT(text))).collect()
             }
             RecordType::NS if is_apex => {
                 self.name_servers.iter().map(|name| record(NAME_SERVER_TTL_S, RData::NS(NS(name.clone())))).collect()

@@ -41,7 +41,7 @@ pub fn read(application: &str, body: &[u8]) -> Result<Registration, Refusal> {
     let is_enabled = |field: &str| text(&sent[field]["@enabled"]).map(|word| word == "true");
     let mut details = vec![
         (STATUS, Some(checked_status(text(&sent["status"]).as_deref().unwrap_or("UP"))?)),
-        (SECURE_PORT, Some(port(&sent[SECURE_PORT])?.to_string()).filter(|_| is_enabled(SECURE_PORT) == Some(true))),
+        (SECURE_PORT, (is_enabled(SECURE_PORT) == Some(true)).then_some(port(&sent[SECURE_PORT])?.to_string())),
         (PORT_DISABLED, (is_enabled("port") == Some(false)).then(String::new)),
     ];
     details.extend([VIP, SECURE_VIP].map(|key| (key, text(&sent[key]))));

@@ -16,7 +16,8 @@ const SPAN: &str = "00f067aa0ba902b7";
 fn only_a_valid_traceparent_is_continued() {
     let whole = |text: &str| text.replace('T', TRACE).replace('S', SPAN);
     let rewritten = |values: &[&str]| {
-        let headers = HeaderMap::from_iter(values.iter().map(|value| (TRACEPARENT, whole(value).parse().unwrap())));
+        let headers =
+            HeaderMap::from_iter(values.iter().map(|value| (TRACEPARENT, crate::headers::header_value(whole(value)))));
         TraceContext::read(&headers).map(|context| context.header().to_str().unwrap().to_owned())
     };
     for (valid, written) in [

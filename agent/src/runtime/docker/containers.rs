@@ -135,7 +135,7 @@ impl DockerRuntime {
 
     pub(super) async fn start_container(&self, id: &str) -> Result<(), RuntimeError> {
         self.call(START, Object::Container(id), self.deadlines().make, |docker| async move {
-            docker.start_container(id, None::<StartContainerOptions>).await
+            docker.start_container(id, None::<StartContainerOptions>).await.map(drop)
         })
         .await
     }

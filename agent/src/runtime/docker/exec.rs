@@ -94,7 +94,7 @@ impl DockerRuntime {
         let limit = self.deadlines().look;
         let started = self
             .call(EXEC, Object::Exec(exec), limit, |docker| async move {
-                docker.start_exec(exec, None::<StartExecOptions>).await
+                docker.start_exec(exec, Some(StartExecOptions::default())).await
             })
             .await?;
         match started {
@@ -150,7 +150,7 @@ impl DockerRuntime {
                     other => other?,
                 };
                 if let Some(exit_code) = ended(&seen) {
-                    return Ok(Some(exit_code).filter(|_| !killed));
+                    return Ok((!killed).then_some(exit_code));
                 }
                 if let (Some(pid @ 1..), Some(container)) = (seen.pid, seen.container_id.as_deref()) {
                     process::kill_exec(pid, container);

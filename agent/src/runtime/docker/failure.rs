@@ -61,6 +61,10 @@ fn short_id(id: &str) -> &str {
 pub fn classify(endpoint: &str, call: &'static str, thing: Object<'_>, error: Error) -> RuntimeError {
     let unreachable = |cause: String| RuntimeError::Unreachable { endpoint: endpoint.to_owned(), cause };
     match error {
+        // Docker was replaced by another version. The next call negotiates again.
+        Error::DockerResponseServerError { status_code: 400, message } if message.starts_with("client version ") => {
+            unreachable(one_line(&message))
+        }
         Error::DockerResponseServerError { status_code, message } => refusal(call, thing, status_code, &message),
         Error::DockerStreamError { error } => RuntimeError::Refused { call, cause: one_line(&error) },
         Error::SocketNotFoundError(path) => unreachable(format!("no socket at {path}; is Docker running?")),
@@ -69,10 +73,16 @@ pub fn classify(endpoint: &str, call: &'static str, thing: Object<'_>, error: Er
         Error::HyperResponseError { err } => unreachable(deepest(&err)),
         // The decoder's error for a JSON stream that ends in the middle of a value.
         Error::IOError { err } if err.to_string().contains("bytes remaining") => nonsense(call, &err.to_string()),
+        error if is_own_error_frame(&error) => nonsense(call, "Docker sent an error in place of the output"),
         Error::IOError { err } => unreachable(err.to_string()),
         Error::RequestTimeoutError => unreachable("no answer".to_owned()),
         other => nonsense(call, &other.to_string()),
     }
+}
+
+/// Whether a container's output ended with a frame of Docker's own, as it does at a damaged line of a log.
+pub fn is_own_error_frame(error: &Error) -> bool {
+    matches!(error, Error::IOError { err } if err.kind() == std::io::ErrorKind::InvalidData)
 }
 
 fn nonsense(call: &'static str, cause: &str) -> RuntimeError {

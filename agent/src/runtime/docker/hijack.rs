@@ -1,6 +1,6 @@
 //! Requests that take over a connection to Docker: for a process's standard streams, or an upload.
 //!
-//! bollard guesses from the first byte whether output is framed, and so garbles a terminal that prints a byte below 3.
+//! The caller says whether output is framed, so a terminal can print any byte.
 
 use bollard::errors::Error;
 use bytes::{Buf, BytesMut};

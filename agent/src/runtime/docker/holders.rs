@@ -4,7 +4,7 @@
 //! task has none. So each such volume gets a *holder*: a container of an empty image, which is never started.
 
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
-use bollard::query_parameters::{CreateContainerOptions, CreateImageOptions, RemoveImageOptions};
+use bollard::query_parameters::{CreateContainerOptions, CreateImageOptions, InspectImageOptions, RemoveImageOptions};
 use futures_util::TryStreamExt;
 use proto::id::NodeId;
 use proto::label;
@@ -66,7 +66,8 @@ impl DockerRuntime {
 
     async fn create_holder(&self, identity: &Identity, image: &str, volume: &str) -> Result<(), RuntimeError> {
         let limit = self.deadlines().make;
-        let inspect = |docker: bollard::Docker| async move { docker.inspect_image(image).await };
+        let inspect =
+            |docker: bollard::Docker| async move { docker.inspect_image(image, None::<InspectImageOptions>).await };
         if self.call(HOLD, Object::Image(image), limit, inspect).await.is_err() {
             let (from_src, repo) = (Some("-".to_owned()), Some(image.to_owned()));
             let options = CreateImageOptions { from_src, repo, ..CreateImageOptions::default() };

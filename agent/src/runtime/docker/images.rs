@@ -6,7 +6,9 @@ use super::failure::{Object, pull_cause};
 use super::{DockerRuntime, plain};
 use bollard::errors::Error;
 use bollard::models::ImageInspect;
-use bollard::query_parameters::{CreateImageOptions, ListImagesOptions, RemoveImageOptions, TagImageOptions};
+use bollard::query_parameters::{
+    CreateImageOptions, InspectImageOptions, ListImagesOptions, RemoveImageOptions, TagImageOptions,
+};
 use futures_util::StreamExt;
 use proto::login::{Login, RegistryAccess};
 use proto::needs::{NodePolicy, Permission};
@@ -68,7 +70,7 @@ impl DockerRuntime {
     async fn image_inspected(&self, reference: &str) -> Result<ImageInspect, RuntimeError> {
         let limit = self.deadlines().look;
         self.call(IMAGE, Object::Image(reference), limit, |docker| async move {
-            match docker.inspect_image(reference).await {
+            match docker.inspect_image(reference, None::<InspectImageOptions>).await {
                 // bollard cannot decode the `"RootFS":{}` of an image that the containerd store has only unpacked.
                 Err(Error::JsonDataError { .. } | Error::JsonSerdeError { .. }) => {
                     let path = format!("/images/{}/json", plain::encode(reference));

@@ -3,13 +3,14 @@
 use super::super::translate::{seen, timestamp};
 use super::super::{ContainerState, LogChunk, LogQuery, RuntimeError};
 use super::containers::has_process;
-use super::failure::Object;
+use super::failure::{Object, is_own_error_frame};
 use super::log_files::{Expected, FileReader};
 use super::{DockerRuntime, deadline};
 use agent_export::{LogFiles, Origin, Source, unix_ns};
 use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::query_parameters::LogsOptions;
+use bytes::BytesMut;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use proto::log_lines::{Line, LogPosition, Resumption};
@@ -22,10 +23,9 @@ const LOGS: &str = "read a container's output";
 const PAST_LINE_WITHIN: Duration = Duration::from_secs(2);
 /// How often files are looked at while they are followed.
 const FILES_EVERY: Duration = Duration::from_millis(500);
-/// The header of a frame with an error of Docker's own, which bollard passes on as output.
-const SYSTEM_ERROR: [u8; 4] = [3, 0, 0, 0];
 
 type Chunks = BoxStream<'static, Result<LogChunk, RuntimeError>>;
+type Output = BoxStream<'static, Result<LogOutput, Error>>;
 
 impl DockerRuntime {
     pub(super) async fn locate_log(&self, id: &str) -> Result<Option<Source>, RuntimeError> {
@@ -72,7 +72,7 @@ impl DockerRuntime {
             sent: LogPosition::default(),
             sent_ns: None,
             files: None,
-            chunks: docker.logs(id, Some(options(query))).boxed(),
+            chunks: output(&docker, id, query),
             runtime: self.clone(),
             docker,
             id: id.to_owned(),
@@ -131,7 +131,7 @@ async fn expected(
     }
     let written_ns = files.and_then(LogFiles::written_at).map(unix_ns);
     let last = LogQuery { tail: Some(1), ..LogQuery::default() };
-    let (mut chunks, mut last_ns) = (docker.logs(id, Some(options(&last))).boxed(), None);
+    let (mut chunks, mut last_ns) = (output(docker, id, &last), None);
     // An error recurs in the request for the lines, and is reported there.
     while let Some(Ok(output)) = next(&mut chunks, Some(limit)).await.map_err(|limit| deadline(LOGS, limit))? {
         last_ns = chunk(&output).at_unix_ns.or(last_ns);
@@ -142,7 +142,7 @@ async fn expected(
 struct Reader {
     runtime: DockerRuntime,
     docker: bollard::Docker,
-    chunks: BoxStream<'static, Result<LogOutput, Error>>,
+    chunks: Output,
     id: String,
     query: LogQuery,
     /// Position of the last line read.
@@ -177,11 +177,10 @@ impl Reader {
             let is_incomplete = match &read {
                 Err(_) => following,
                 Ok(None) => self.expected.is_pending(),
-                Ok(Some(Ok(chunk))) => match chunk.at_unix_ns {
-                    Some(at_ns) => self.expected.is_broken_by(at_ns, self.sent_ns.is_none(), &self.query),
-                    None => chunk.bytes.starts_with(&SYSTEM_ERROR),
-                },
-                Ok(Some(Err(_))) => false,
+                Ok(Some(Ok(chunk))) => chunk
+                    .at_unix_ns
+                    .is_some_and(|at_ns| self.expected.is_broken_by(at_ns, self.sent_ns.is_none(), &self.query)),
+                Ok(Some(Err(error))) => is_own_error_frame(error),
             };
             if is_incomplete && self.turn_to_files().await {
                 continue;
@@ -230,7 +229,7 @@ impl Reader {
         if let Some(since) = self.last.since_unix_ms() {
             query = LogQuery { since: Some(Wall(since)), ..LogQuery::default() };
         }
-        self.chunks = self.docker.logs(&self.id, Some(options(&query))).boxed();
+        self.chunks = output(&self.docker, &self.id, &query);
     }
 }
 
@@ -242,6 +241,30 @@ async fn next<S: futures_util::Stream + Unpin>(
         Some(limit) => tokio::time::timeout(limit, chunks.next()).await.map_err(|_| limit),
         None => Ok(chunks.next().await),
     }
+}
+
+fn output(docker: &bollard::Docker, id: &str, query: &LogQuery) -> Output {
+    in_lines(docker.logs(id, Some(options(query))).boxed())
+}
+
+/// A terminal's output has no frames, and arrives in arbitrary pieces. Only a whole line begins with its time.
+fn in_lines(pieces: Output) -> Output {
+    let lines = stream::unfold((pieces.fuse(), BytesMut::new()), |(mut pieces, mut held)| async move {
+        let mut searched = 0;
+        let length = loop {
+            if let Some(at) = held[searched..].iter().position(|byte| *byte == b'\n') {
+                break searched + at + 1;
+            }
+            searched = held.len();
+            match pieces.next().await {
+                Some(Ok(LogOutput::Console { message })) => held.extend_from_slice(&message),
+                None if !held.is_empty() => break held.len(),
+                framed_or_failed => return Some((framed_or_failed?, (pieces, held))),
+            }
+        };
+        Some((Ok(LogOutput::Console { message: held.split_to(length).freeze() }), (pieces, held)))
+    });
+    lines.boxed()
 }
 
 fn options(query: &LogQuery) -> LogsOptions {
@@ -283,6 +306,15 @@ mod tests {
             let expect = LogChunk { stderr: true, at_unix_ns: at, bytes: rest.as_bytes().to_vec(), damage: None };
             assert_eq!(chunk(&output), expect, "{text}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_terminals_output_is_cut_at_its_line_feeds() {
+        let pieces =
+            ["1 a\r\n2 b", "", "c\r\n3 d\r\n", "4 e"].map(|piece| Ok(LogOutput::Console { message: piece.into() }));
+        let lines: Vec<String> =
+            in_lines(stream::iter(pieces).boxed()).map(|line| line.unwrap().to_string()).collect().await;
+        assert_eq!(lines, ["1 a\r\n", "2 bc\r\n", "3 d\r\n", "4 e"]);
     }
 
     #[test]

@@ -37,7 +37,7 @@ fn what_cannot_be_known_is_named_with_its_line() {
         (b"```\na: 1\n```\nor\n```\na: 2\n```".to_vec(), "compose.yaml:1:1: the file has more than one ```"),
         (
             "services:\n  web:\n    image: \"nginx”\n".into(),
-            "compose.yaml:4:1: this is not valid YAML: a quote is not closed",
+            "compose.yaml:3:12: this is not valid YAML: a quote is not closed",
         ),
     ] {
         let said = shown(&world().load(bytes).expect_err(want));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use proto::sync::Mutex;
-use sha2::{Digest, Sha256};
+use shipping::layer::Hashing;
 
 use crate::args::ProgramSource;
 use crate::exit::Failure;
@@ -172,11 +172,11 @@ fn head(path: &Path, bytes: u64) -> io::Result<Vec<u8>> {
 }
 
 fn sha256(path: &Path) -> io::Result<String> {
-    let mut hash = Sha256::new();
+    let mut hash = Hashing::new(io::sink());
     if io::copy(&mut File::open(path)?.take(PROGRAM_MAX_BYTES), &mut hash)? == PROGRAM_MAX_BYTES {
         return Err(io::Error::other("the file is too large (2 GiB or more)"));
     }
-    Ok(proto::digest::hex(&hash.finalize()))
+    Ok(hash.finish().1.trim_start_matches("sha256:").to_owned())
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ type Measure = fn(&State, &ProjectName, Option<&ProjectSpec>) -> u64;
 /// It is apart from the other rules, because an automatic rollback must not fail for it.
 pub(crate) fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     let check = |(pool, measure): (Pool, Measure)| {
-        let wanted = Some(measure(state, &spec.name, Some(spec))).filter(|_| state.version() >= POOLS)?;
+        let wanted = (state.version() >= POOLS).then(|| measure(state, &spec.name, Some(spec)))?;
         (wanted > largest_kept(state, &spec.name, measure))
             .then(|| admit_growth(state, Some(&spec.name), pool, wanted, measure))?
     };

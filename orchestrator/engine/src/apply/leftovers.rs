@@ -150,8 +150,7 @@ impl<'a> Leftovers<'a> {
         for problem in problems.iter_mut().filter(|problem| of_file.iter().all(|own| own.field != problem.field)) {
             let is_of = |name: &&ServiceName| problem.field.starts_with(&format!("services.{name}."));
             let is_named = |name: &&ServiceName| is_of(name) || problem.message.contains(&format!("{name}`"));
-            let Some(old) = self.kept.iter().find(is_named).or(Some(first).filter(|_| problem.field == "services"))
-            else {
+            let Some(old) = self.kept.iter().find(is_named).or((problem.field == "services").then_some(first)) else {
                 continue;
             };
             let (names, hint) = (first_few(self.kept.iter().map(|name| format!("`{name}`")), 3), self.remedy(old));

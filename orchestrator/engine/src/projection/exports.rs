@@ -54,7 +54,7 @@ pub fn next_events<'a>(state: &'a State, export: &Export, progress: &mut EventPr
 /// For events that State dropped before they were sent.
 pub fn note_missed(status: &mut ExportStatus, export: &Export, missed: u64, now: Wall) {
     if missed > 0 {
-        let count = Some(missed).filter(|_| export.project.is_none() && export.excluded.is_empty());
+        let count = (export.project.is_none() && export.excluded.is_empty()).then_some(missed);
         note_loss(status, count, "the cluster's oldest events were dropped before they were sent", now);
     }
 }

@@ -89,7 +89,7 @@ impl State {
         if let Some((start, _)) = subject.split_once('/') {
             // The subject of a host path is `PROJECT:/PATH`.
             let project = start.strip_suffix(':').unwrap_or(start);
-            return Some(project).filter(|_| !kind.starts_with("server-") && !OF_CLUSTER.contains(&event.kind));
+            return (!kind.starts_with("server-") && !OF_CLUSTER.contains(&event.kind)).then_some(project);
         }
         let is_project =
             || self.projects().any(|project| project.name.as_str() == subject) && !self.is_cluster_subject(subject);

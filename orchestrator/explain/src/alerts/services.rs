@@ -151,7 +151,7 @@ fn port(state: &State, service: &Service) -> Option<Trouble> {
     if !service.spec.routes.is_empty() && !ports::closed_in(state, &service.key, None).is_empty() {
         return Some(((PortClosed, Critical, PATIENT_MS), "does not listen on the port of its route".to_owned()));
     }
-    let problem = crate::port_problem(state, Some(&service.key).filter(|_| !service.spec.ports.is_empty())?)?;
+    let problem = crate::port_problem(state, (!service.spec.ports.is_empty()).then_some(&service.key)?)?;
     Some(((PortTaken, Warning, PATIENT_MS), format!("cannot publish port {}", problem.port.published)))
 }
 
@@ -174,7 +174,7 @@ fn rolled_back(state: &State, project: &Project, moment: &Moment) -> Option<Cond
     };
     let last = project.releases.iter().rev().find(is_decided).filter(|release| !release.accepted)?;
     let Origin::RolledBack { of, to, cause } = &last.origin else { return None };
-    let name = Some(&project.name).filter(|_| project.deletion.is_none())?;
+    let name = project.deletion.is_none().then_some(&project.name)?;
     let of_outage = causes::behind_rollback(state, name, cause).and_then(|service| {
         service.rollout.as_ref()?.back.as_ref().filter(|back| back.of == *of)?;
         let causes = causes::of_rollout(state, service, moment.now);

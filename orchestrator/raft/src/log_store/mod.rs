@@ -14,14 +14,13 @@ mod storage;
 use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io;
-use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use proto::id::ServerId;
 use proto::sync::Mutex;
-use redb::{Database, DatabaseError, ReadableDatabase, Table, TableDefinition};
+use redb::{Database, DatabaseError, KeyRange, ReadableDatabase, ReadableTable, Table, TableDefinition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -159,6 +158,7 @@ impl LogStore {
     }
 
     /// Persists the deferred commit index before shutdown.
+    #[expect(clippy::result_large_err, reason = "the error is openraft's")]
     pub(super) async fn finish(self) -> Result<(), StorageError> {
         self.durably(|_| Ok(())).await.map_err(|e| StorageIoError::write_logs(e).into())
     }
@@ -243,7 +243,7 @@ impl WriteTables<'_> {
         Ok(())
     }
 
-    fn remove(&mut self, range: impl RangeBounds<u64>) -> io::Result<()> {
+    fn remove(&mut self, range: impl KeyRange<u64>) -> io::Result<()> {
         self.log.retain_in(range, |_, _| false).map_err(io::Error::other)
     }
 }
@@ -297,7 +297,7 @@ impl Store {
     ) -> Result<impl Iterator<Item = Result<(Entry, usize), RaftError>> + '_, RaftError> {
         let transaction = self.database.begin_read().map_err(|e| self.unusable(&e))?;
         let log = transaction.open_table(LOG).map_err(|e| self.unusable(&e))?;
-        let found = log.range(from..to).map_err(|e| self.unusable(&e))?;
+        let found = log.range_owned(from..to).map_err(|e| self.unusable(&e))?;
         Ok(found.map(|found| {
             let (index, frame) = found.map_err(|e| self.unusable(&e))?;
             let entry = record::open_entry(frame.value());
@@ -370,9 +370,6 @@ impl LogStore {
         Reach(Arc::downgrade(&self.store))
     }
 }
-
-#[cfg(test)]
-use redb::ReadableTable;
 
 #[cfg(test)]
 impl LogStore {

@@ -49,6 +49,7 @@ impl LogStore {
         Err(self.fault.report(format!("cannot write the log in {}: {cause}", self.store.dir.display())))
     }
 
+    #[expect(clippy::result_large_err, reason = "the error is openraft's")]
     async fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
         if from >= to {
             return Ok(Vec::new());

@@ -46,7 +46,9 @@ impl Clients {
     pub fn start(nodes: &[Ipv4Addr], root: &str) -> Clients {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(root.as_bytes()).expect("PEM")).expect("a root");
-        let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let builder =
+            ClientConfig::builder_with_provider(proto::peer::crypto_provider()).with_safe_default_protocol_versions();
+        let mut config = builder.expect("ring has them").with_root_certificates(roots).with_no_client_auth();
         config.resumption = rustls::client::Resumption::disabled();
         let (config, tally) = (Arc::new(config), Arc::new(Tally { rest_ms: 20.into(), ..Tally::default() }));
         let threads = nodes.iter().map(|&node| {

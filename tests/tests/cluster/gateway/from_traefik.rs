@@ -78,7 +78,7 @@ fn through_tls(response: &'static [u8]) -> String {
     ]);
     let made = rcgen::generate_simple_self_signed(["elsewhere.test".to_owned()]).expect("a certificate");
     let key = made.signing_key.serialize_der().try_into().expect("a key");
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(proto::peer::crypto_provider())
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key));
     let listener = site.net.enter(|| TcpListener::bind("0.0.0.0:8443")).expect("free");

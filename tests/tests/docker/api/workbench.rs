@@ -34,8 +34,7 @@ impl Workbench {
     /// The standard output of a script that must succeed.
     #[track_caller]
     pub fn ok(&self, script: &str) -> String {
-        let test = std::env::current_exe().expect("this program");
-        let programs = test.ancestors().nth(2).expect("the target directory");
+        let programs = tests_blackbox::programs::profile_directory();
         assert!(programs.join("../python").exists(), "the Python packages are missing: `make test` installs them");
         let mut bash = Command::new("bash");
         bash.args(["-eo", "pipefail", "-c", &format!("{PRELUDE}{script}")]).current_dir(&self.dir);

@@ -180,6 +180,15 @@ async fn one_strange_container_does_not_hide_the_others() {
 }
 
 #[tokio::test]
+async fn an_engine_that_no_longer_speaks_the_agreed_version_is_connected_to_again() {
+    let engine = StrangeEngine::start(|_| {
+        Answer::Whole(400, r#"{"message":"client version 1.41 is too old. Minimum supported API version is 1.44"}"#)
+    });
+    let error = quick(&engine).start("c1").await.unwrap_err();
+    assert!(matches!(error, RuntimeError::Unreachable { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn labels_of_a_newer_agent_are_not_overlooked() {
     let engine = StrangeEngine::start(|_| {
         Answer::Whole(200, r#"[{"Id":"c1","Names":["/a"],"Labels":{"wherry.labels":"2","wherry.task":"?"}}]"#)

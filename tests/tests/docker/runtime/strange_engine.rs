@@ -62,7 +62,7 @@ async fn serve(mut stream: UnixStream, answer: fn(&str) -> Answer) {
     let path = head.split(' ').nth(1).unwrap_or_default();
     let answer = match path {
         "/version" => Answer::Whole(200, r#"{"ApiVersion":"1.41","Version":"strange"}"#),
-        other => answer(other),
+        other => answer(other.strip_prefix("/v1.41").unwrap_or(other)),
     };
     let headers = |status: u16, length: usize| {
         format!("HTTP/1.1 {status} X\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n")

@@ -82,7 +82,7 @@ pub(crate) fn respond_with(
         return bare(packet, ResponseCode::NotImp, out);
     }
     let one_question = header[4..10] == [0, 1, 0, 0, 0, 0];
-    let Some(query) = Some(packet).filter(|_| one_question).and_then(|p| Message::from_vec(p).ok()) else {
+    let Some(query) = one_question.then_some(packet).and_then(|p| Message::from_vec(p).ok()) else {
         return bare(packet, ResponseCode::FormErr, out);
     };
     let [question] = query.queries.as_slice() else { return bare(packet, ResponseCode::FormErr, out) };

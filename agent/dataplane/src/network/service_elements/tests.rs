@@ -30,7 +30,7 @@ fn plan_of(dials: &[usize]) -> NetworkPlan {
         (service.network.address, service.network.expects_endpoint) = (Some([10, 211, 0, last].into()), dial[0] == 1);
         table.services.insert(key(name), service.into());
     }
-    for (n, dial) in (2_u8..).zip(dials[16..].chunks_exact(3)) {
+    for (n, dial) in (2_u8..).zip(dials[16..].as_chunks::<3>().0) {
         let (service, address) = (key(SERVICES[dial[0]]), Ipv4Addr::new(10, 210, n % 2, n));
         let mut task = endpoint(n.into(), n.into(), &address.to_string(), [Ready, Ready, Running, Draining][dial[1]]);
         task.node = NodeId((n % 2).into());

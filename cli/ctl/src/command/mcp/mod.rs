@@ -83,7 +83,7 @@ fn lines_of_input() -> mpsc::Receiver<Option<Vec<u8>>> {
         let (mut input, mut line) = (std::io::stdin().lock(), Vec::new());
         while input.by_ref().take(MESSAGE_MAX_BYTES).read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {
             let is_cut = line.len() as u64 == MESSAGE_MAX_BYTES && !line.ends_with(b"\n");
-            let whole = Some(std::mem::take(&mut line)).filter(|_| !is_cut);
+            let whole = (!is_cut).then_some(std::mem::take(&mut line));
             if is_cut && input.skip_until(b'\n').is_err() || sender.blocking_send(whole).is_err() {
                 return;
             }

@@ -157,7 +157,7 @@ fn with_references(
             let fitting = definitions.iter().filter(|(_, steps)| rest.starts_with(steps) && steps.iter().any(is_guard));
             let longest = fitting.clone().map(|(_, steps)| steps.len()).max()?;
             let names = Vec::from_iter(fitting.filter(|(_, steps)| steps.len() == longest).map(|(name, _)| *name));
-            if let [only] = names[..] { Some(only).filter(|_| !is_inline(known, step)) } else { None }
+            if let [only] = names[..] { (!is_inline(known, step)).then_some(only) } else { None }
         });
         written.push(name.map_or_else(|| step.clone(), |name| Middleware::Named(name.to_owned())));
         rest = &rest[name.map_or(1, |name| definitions[name].len())..];

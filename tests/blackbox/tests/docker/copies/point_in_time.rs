@@ -121,7 +121,7 @@ impl Database {
 
     pub(super) fn assert_restores(&self, moment: Timestamp) {
         self.host.ok(&format!("ctl backup restore p/data --at {moment} --as copy"));
-        self.commits.assert_as_of(moment.into(), &self.rows_in("p_copy"));
+        self.commits.assert_as_of(moment.try_into().expect("a time"), &self.rows_in("p_copy"));
         self.host.ok("docker volume rm p_copy");
     }
 }
@@ -150,7 +150,7 @@ fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
     host.refuses(&format!("{restore} {last}"), "omit --snapshot");
     let said = host.ok(&format!("{restore} {first:.8} 2>&1"));
     assert!(said.contains(&format!("from snapshot {first:.8}")), "{said}");
-    database.commits.assert_as_of(before_mistake.into(), &database.rows_in("p_older"));
+    database.commits.assert_as_of(before_mistake.try_into().expect("a time"), &database.rows_in("p_older"));
     host.ok("docker volume rm p_older");
 
     let running = host.running_containers();
@@ -161,7 +161,7 @@ fn any_moment_has_exactly_the_rows_that_were_committed_before_it() {
 
     let replaced_at = now();
     println!("{}", host.ok(&format!("ctl backup restore p/data --at {before_mistake} 2>&1")));
-    database.commits.assert_as_of(before_mistake.into(), &database.sql(READ_ALL).join("\n"));
+    database.commits.assert_as_of(before_mistake.try_into().expect("a time"), &database.sql(READ_ALL).join("\n"));
     // The restored data begins a history of its own, and the earlier one stays.
     database.sql("truncate commits");
     let emptied = now();
@@ -231,7 +231,7 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
     assert!(dropped.exit != 0 && dropped.out.contains("half_dropped = \"shop\""), "{dropped:?}");
     old.ok("rm -r data/dropped");
     old.ok(&by_hand("by-hand", moment));
-    database.commits.assert_as_of(moment.into(), &database.rows_in("$PWD/data/by-hand/p_data"));
+    database.commits.assert_as_of(moment.try_into().expect("a time"), &database.rows_in("$PWD/data/by-hand/p_data"));
 
     let mut new = Host::bare(Engines::Mixed.kind(1));
     new.allow = "host-paths";
@@ -240,7 +240,7 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
     new.write("repository.tar.b64", &old.ok("tar c password repository | base64"));
     new.ok("base64 -d repository.tar.b64 | tar x; ctl backup target add far $PWD/repository --password-file password");
     let [[_, until]] = spans(&new)[..] else { panic!("{}", list(&new)) };
-    let lost = lost_at.duration_since(until.into()).unwrap_or_default();
+    let lost = lost_at.duration_since(until.try_into().expect("a time")).unwrap_or_default();
     assert!(lost < Duration::from_secs(60), "the last {lost:?} are lost");
     let runtime = new.ok(&format!(
         "ctl backup restore p/data --at {until} >&2 &
@@ -252,7 +252,10 @@ fn the_loss_of_the_cluster_costs_at_most_the_last_minute() {
     assert_eq!(runtime, RUNTIME, "the replay has the service's runtime");
     apply(&new, 15, NEVER, "");
     let (net, to) = client(&new);
-    database.commits.assert_as_of(until.into(), &postgres::query(&net, to, READ_ALL).expect("rows").join("\n"));
+    database.commits.assert_as_of(
+        until.try_into().expect("a time"),
+        &postgres::query(&net, to, READ_ALL).expect("rows").join("\n"),
+    );
 }
 
 #[test]
@@ -291,7 +294,7 @@ fn a_new_cluster_replays_with_an_image_that_was_loaded_under_its_name_in_the_fil
     new.refuses(&restore, &format!("`{name}`"));
     new.ok(&format!("docker tag {image} {name}; {restore}"));
     let restored = Database { host: new, ..database };
-    restored.commits.assert_as_of(moment.into(), &restored.rows_in("p_data"));
+    restored.commits.assert_as_of(moment.try_into().expect("a time"), &restored.rows_in("p_data"));
 }
 
 #[test]

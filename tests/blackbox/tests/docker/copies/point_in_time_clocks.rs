@@ -50,7 +50,7 @@ fn a_clock_that_is_set_back_ends_the_chain_and_costs_no_earlier_time() {
     let restore = format!("ctl backup restore p/data --at {early} --as early");
     host.refuses(&restore, "may have been wrong");
     host.ok(&format!("{restore} $({restore} 2>&1 | grep -oP -- '--snapshot \\w+')"));
-    database.commits.assert_as_of(early.into(), &database.rows_in("p_early"));
+    database.commits.assert_as_of(early.try_into().expect("a time"), &database.rows_in("p_early"));
 }
 
 #[test]
@@ -84,5 +84,5 @@ fn a_backup_with_later_commits_is_refused_although_the_leader_dates_it_earlier()
     let restore = format!("ctl backup restore p/data --at {} --as copy", moment + ahead);
     host.refuses(&restore, "already has later commits");
     host.ok(&format!("{restore} --snapshot {first}"));
-    database.commits.assert_as_of(moment.into(), &database.rows_in("p_copy"));
+    database.commits.assert_as_of(moment.try_into().expect("a time"), &database.rows_in("p_copy"));
 }

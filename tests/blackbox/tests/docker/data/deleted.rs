@@ -63,7 +63,8 @@ fn a_deleted_database_comes_back_whole_after_a_reboot_and_a_prune_and_expires_ot
     host.ok(apply);
     assert_eq!(sql(&host, "select count(*) from pg_tables where tablename = 't'"), "0");
     let until: jiff::Timestamp = field(&host, "deleted", "until").parse().expect("a time");
-    let left = SystemTime::from(until).duration_since(SystemTime::now()).expect("it has not expired");
+    let left =
+        SystemTime::try_from(until).expect("a time").duration_since(SystemTime::now()).expect("it has not expired");
     std::thread::sleep(left.saturating_sub(Duration::from_secs(8)));
     host.ok(&back);
     assert_eq!(sql(&host, sum), whole);

@@ -78,7 +78,7 @@ fn watch(task: &RunningTask, name: &str) -> TcpStream {
     };
     let stream = until("the index rests", || {
         let before = index();
-        Some(ask(&before)).filter(|_| index() == before)
+        (index() == before).then_some(ask(&before))
     });
     stream.set_nonblocking(true).expect("a socket");
     stream

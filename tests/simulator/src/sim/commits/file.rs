@@ -171,7 +171,7 @@ impl File {
                 service.mount = Some((anonymous(&old_name)?, DATABASE_PATH.to_owned()));
             }
             Edit::RenameAndMistype | Edit::MistypeTarget => service.mount.as_mut()?.1 += "x",
-            Edit::RenameAndAddHost => service.hosts.push(Some(host).filter(|_| !service.hosts.is_empty())?),
+            Edit::RenameAndAddHost => service.hosts.push((!service.hosts.is_empty()).then_some(host)?),
             Edit::Split => {
                 let (hosts, image) = (Vec::from_iter(service.hosts.pop()), format!("app:{number}"));
                 let part =

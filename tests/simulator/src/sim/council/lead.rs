@@ -175,7 +175,7 @@ impl Council {
         let stamped = proposals.iter().map(|p| Stamped {
             at: since.after_ms(now - began),
             wall,
-            request: Some(p.ask.request).filter(|_| !matches!(p.way, Way::Nobody)),
+            request: (!matches!(p.way, Way::Nobody)).then_some(p.ask.request),
             by: Some(Asker { who: p.ask.asked.who.clone(), from: String::new(), project: None }),
             command: p.ask.command.clone(),
         });
