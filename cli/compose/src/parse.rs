@@ -21,7 +21,9 @@ const ALIAS_MAX_BYTES: usize = 4 << 20;
 pub fn parse(text: &str, file: u16) -> Result<Option<Node>, Fault> {
     check(text)?;
     let mut builder = Builder { file, ..Builder::default() };
-    for next in Parser::new_from_str(text) {
+    // As under Compose, a block of text gets no line feed that the file does not have.
+    let options = granit_parser::options! { block_scalar_eof_without_line_feed: true };
+    for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|e| scan_fault(text, &e))?;
         builder.take(event, span)?;
     }

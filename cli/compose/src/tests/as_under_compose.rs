@@ -16,6 +16,14 @@ fn a_limit_of_zero_is_no_limit() {
 }
 
 #[test]
+fn a_block_of_text_at_the_end_of_a_file_gets_no_line_feed() {
+    let file =
+        |value: &str| loaded(&format!("services:\n  web:\n    image: nginx\n    environment:\n      A: {value}")).spec;
+    assert_eq!(file("|\n        one\n        two"), file(r#""one\ntwo""#));
+    assert_eq!(file("|\n        one\n        two\n"), file(r#""one\ntwo\n""#));
+}
+
+#[test]
 fn an_international_host_name_is_converted() {
     let route =
         |host: &str| web(&format!("x-wherry: {{http: {{host: '{host}', port: 80}}}}")).routes[0].claims().to_vec();
