@@ -78,7 +78,8 @@ fn watch(task: &RunningTask, name: &str) -> TcpStream {
     };
     let stream = until("the index rests", || {
         let before = index();
-        (index() == before).then_some(ask(&before))
+        let stream = ask(&before);
+        (index() == before).then_some(stream)
     });
     stream.set_nonblocking(true).expect("a socket");
     stream
