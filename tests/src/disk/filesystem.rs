@@ -177,7 +177,6 @@ impl Mounted {
     }
 }
 
-#[allow(clippy::cast_possible_truncation)]
 fn permissions(mode: Mode, umask: Mode) -> u16 {
     (mode - umask).bits()
 }
