@@ -69,6 +69,7 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     features.insert(proto::node::FEATURE_MONITORS.to_owned());
     features.insert(proto::node::FEATURE_MAINTENANCE.to_owned());
     features.insert(proto::node::FEATURE_ZONE.to_owned());
+    features.insert(proto::node::FEATURE_CALLS.to_owned());
     features.extend([proto::node::FEATURE_EXPORT, proto::node::FEATURE_DISCOVERY].map(str::to_owned));
     features.insert(proto::node::FEATURE_FENCE.to_owned());
     features.insert(proto::node::FEATURE_GATEWAY_BUDGET.to_owned());

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 /// JSON pointers, in which `*` stands for every key or index.
 const LATER: &[&str] = &[
+    "/egress",
     "/gateway/middleware_fingerprints",
     "/keep_removed_as",
     "/services/*/1/network/maintenance",

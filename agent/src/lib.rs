@@ -6,6 +6,7 @@ pub mod admission;
 pub mod args;
 pub mod artifacts;
 mod builds;
+mod calls;
 pub mod clock;
 mod concurrency;
 mod conditions;

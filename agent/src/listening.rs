@@ -99,7 +99,7 @@ fn targets(set: &AssignmentSet, table: &EndpointTable, view: &View) -> BTreeSet<
 }
 
 /// `None` if the port is open, or the process is gone.
-fn look((task, pid, port): Target) -> Option<ClosedPort> {
+pub(crate) fn look((task, pid, port): Target) -> Option<ClosedPort> {
     let table = |name: &str| File::open(format!("/proc/{pid}/net/{name}")).ok().map(BufReader::new);
     let sockets: Vec<SocketAddr> =
         listeners(table("tcp")?).chain(table("tcp6").into_iter().flat_map(listeners)).collect();

@@ -11,7 +11,7 @@ use proto::sync::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::load::{Observer, UpdateErrors};
+use crate::engine::load::{CallMap, Observer, UpdateErrors};
 use crate::engine::{Command, State};
 use crate::leading;
 use crate::raft::RaftHandle;
@@ -44,6 +44,10 @@ impl LoadControl {
 
     pub fn errors_during(&self, state: &State, project: &ProjectName, release: u64) -> UpdateErrors {
         self.observer.lock().errors_during(state, project, release, self.now(state))
+    }
+
+    pub fn calls(&self, state: &State, is_shown: impl Fn(&ProjectName) -> bool) -> CallMap {
+        self.observer.lock().calls(state, is_shown, self.now(state))
     }
 
     pub async fn run(self, stop: CancellationToken) {

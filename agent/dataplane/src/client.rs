@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::network::plan::{Certificates, NetworkPlan};
+use crate::dns::lookups::Names;
+use crate::network::plan::{Certificates, LocalTask, NetworkPlan};
 use crate::protocol::{ControlRequest, DataplaneDir, DataplaneStatus, line};
 use crate::publish::publish;
 
@@ -82,7 +84,7 @@ async fn exchange(
     plans: &mut Plans,
     status: &watch::Sender<Option<DataplaneStatus>>,
 ) -> io::Result<()> {
-    let (incoming, mut outgoing) = stream.split();
+    let ((incoming, mut outgoing), latest) = (stream.split(), plans.clone());
     let send = async {
         outgoing.write_all(&line(&ControlRequest::Attach { program: program.to_owned() })?).await?;
         plans.mark_changed();
@@ -94,7 +96,9 @@ async fn exchange(
             sent_certificates = plan.certificates.clone();
             let certificates = if is_known { Certificates::new() } else { plan.certificates.clone() };
             let rest = Box::new(NetworkPlan { table: Arc::default(), certificates, ..(*plan).clone() });
-            outgoing.write_all(&line(&ControlRequest::Plan(rest, plan.table.changes_since(&sent)))?).await?;
+            let mut changes = plan.table.changes_since(&sent);
+            changes.changed.egress = Arc::default();
+            outgoing.write_all(&line(&ControlRequest::Plan(rest, changes))?).await?;
             sent = Arc::clone(&plan.table);
         }
         Ok(())
@@ -102,7 +106,13 @@ async fn exchange(
     let receive = async {
         let mut lines = BufReader::new(incoming).lines();
         while let Some(text) = lines.next_line().await? {
-            publish(status, serde_json::from_str(&text)?);
+            let mut told: Option<DataplaneStatus> = serde_json::from_str(&text)?;
+            if let (Some(old), Some(plan)) = (told.as_mut().filter(|it| !it.restricts_egress), &*latest.borrow()) {
+                // Its rules would not restrict these tasks, so they must not start.
+                let is_free = |task: &LocalTask| !plan.egress.restricted.contains(&task.service.project);
+                old.tasks.retain(|id| plan.tasks.get(id).is_none_or(is_free));
+            }
+            publish(status, told);
         }
         Ok(())
     };
@@ -146,6 +156,11 @@ pub async fn gateway_paths(agent_dir: &Path) -> io::Result<Vec<RouteReading>> {
 /// Takes the next batch of the spans that wait for an export.
 pub async fn gateway_spans(agent_dir: &Path, export: &str) -> io::Result<Vec<RequestSpan>> {
     Ok(serde_json::from_str(&ask(agent_dir, &ControlRequest::Spans { export: export.to_owned() }).await?)?)
+}
+
+/// Takes the names that did not resolve, and asks for those behind the addresses that clients have dialled.
+pub async fn names(agent_dir: &Path, dialled: Vec<(Ipv4Addr, Ipv4Addr)>) -> io::Result<Names> {
+    Ok(serde_json::from_str(&ask(agent_dir, &ControlRequest::Names { dialled }).await?)?)
 }
 
 /// The data plane's load reports, as they come.

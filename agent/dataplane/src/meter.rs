@@ -38,7 +38,7 @@ pub(crate) async fn report(
         if is_due || !is_busy {
             since = Instant::now();
         }
-        let report = LoadReport { services, wake: demand.to_wake(&current), routes: Vec::new() };
+        let report = LoadReport { services, wake: demand.to_wake(&current), ..LoadReport::default() };
         if report != LoadReport::default() {
             agent.write_all(&line(&report)?).await?;
         }

@@ -24,6 +24,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::demand::Demand;
+use crate::dns::lookups::Lookups;
 use crate::ingress::Ingress;
 use crate::network::kernel::{self, Kernel};
 use crate::network::plan::NetworkPlan;
@@ -128,6 +129,7 @@ struct Dataplane {
     sockets: Sockets,
     gateway: Arc<OnceLock<Gateway>>,
     demand: Arc<Demand>,
+    lookups: Arc<Lookups>,
     stop: CancellationToken,
     /// Held during a handover, so that the plan stays the one that the successor got.
     frozen: tokio::sync::Mutex<()>,
@@ -153,16 +155,9 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     let kernel = Kernel::new(Launcher { dir: dir.path(), program: "/proc/self/exe".into(), called: PROGRAM_NAME });
     let ingress = Ingress::new(dir.file("access.log"), sockets.clone());
     let (gateway, demand) = (Arc::clone(&ingress.gateway), Arc::clone(&ingress.demand));
-    let serving = server::serve(
-        plan.subscribe(),
-        report,
-        Some(kernel),
-        Some(ingress),
-        Some(dir.path()),
-        sockets.clone(),
-        stop.clone(),
-    );
-    let serving = tokio::spawn(serving);
+    let lookups = Arc::<Lookups>::default();
+    let host = server::HostParts { kernel, ingress, dir: dir.path(), lookups: Arc::clone(&lookups) };
+    let serving = tokio::spawn(server::serve(plan.subscribe(), report, Some(host), sockets.clone(), stop.clone()));
     status.wait_for(|status| status.is_some() || !has_plan).await?;
     // There may be no service manager, and the file is only for people.
     let _ = sd_notify::notify(&[NotifyState::MainPid(std::process::id()), NotifyState::Ready]);
@@ -176,7 +171,7 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     tracing::info!(took_over = predecessor.is_some(), "the data plane is ready");
 
     let dataplane =
-        Arc::new(Dataplane { dir, plan, status, sockets, gateway, demand, stop, frozen: Default::default() });
+        Arc::new(Dataplane { dir, plan, status, sockets, gateway, demand, lookups, stop, frozen: Default::default() });
     let mut connections = JoinSet::new();
     tokio::select! {
         () = dataplane.accept(control, &mut connections) => {}
@@ -243,6 +238,7 @@ impl Dataplane {
                 let spans = self.gateway.get().map(|gateway| gateway.take_spans(&export));
                 stream.write_all(&line(&spans.unwrap_or_default())?).await
             }
+            ControlRequest::Names { dialled } => stream.write_all(&line(&self.lookups.take(&dialled))?).await,
             ControlRequest::Load => {
                 let (mut from_agent, to_agent) = stream.get_mut().split();
                 tokio::select! {

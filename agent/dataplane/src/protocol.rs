@@ -48,6 +48,11 @@ pub(crate) enum ControlRequest {
     Spans {
         export: String,
     },
+    /// Is answered with the `Names` that were missing since the last request, and those behind these addresses.
+    Names {
+        /// Each with its client first.
+        dialled: Vec<(Ipv4Addr, Ipv4Addr)>,
+    },
 }
 
 /// Sent to the agent whenever it changes.
@@ -73,6 +78,8 @@ pub struct DataplaneStatus {
     pub tunnelled: Option<(Ranges, u32)>,
     /// Some service has a `LoadPolicy`, so there are reports to ask for.
     pub has_load: bool,
+    /// False for version 0.4.0, which still runs if its successor could not take over.
+    pub restricts_egress: bool,
     /// What this node's tasks have registered with Consul or Eureka.
     pub registrations: Registrations,
 }

@@ -11,6 +11,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::dns;
 use crate::dns::host_resolvers::HostResolvers;
+use crate::dns::lookups::Lookups;
 use crate::dns::server::{DnsConfig, DnsServer};
 use crate::dns::upstream::{OwnServers, Resolvers};
 use crate::dns::zone::Zone;
@@ -24,6 +25,7 @@ const FINISH_WITHIN: Duration = Duration::from_secs(10);
 pub struct Resolver {
     zone: watch::Receiver<Arc<Zone>>,
     own_servers: watch::Sender<Arc<OwnServers>>,
+    lookups: Arc<Lookups>,
     sockets: Sockets,
     bound: Option<(NodeNetwork, DropGuard)>,
     servers: TaskTracker,
@@ -31,10 +33,16 @@ pub struct Resolver {
 }
 
 impl Resolver {
-    pub fn new(zone: watch::Receiver<Arc<Zone>>, sockets: Sockets, stop: CancellationToken) -> Resolver {
+    pub fn new(
+        zone: watch::Receiver<Arc<Zone>>,
+        lookups: Arc<Lookups>,
+        sockets: Sockets,
+        stop: CancellationToken,
+    ) -> Resolver {
         Resolver {
             zone,
             own_servers: watch::Sender::default(),
+            lookups,
             sockets,
             bound: None,
             servers: TaskTracker::new(),
@@ -54,6 +62,7 @@ impl Resolver {
             resolvers: Resolvers::Host(Box::new(HostResolvers::new(vec![network.gateway.into()]))),
             clients: vec![network.cidr()],
             own_servers: self.own_servers.subscribe(),
+            lookups: Arc::clone(&self.lookups),
             sockets: self.sockets.clone(),
         };
         let server = DnsServer::bind(config, self.zone.clone());

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::discovery::Discovery;
+use crate::dns::lookups::Lookups;
 use crate::dns::zone::Zone;
 use crate::health::{self, HealthUrl};
 use crate::ingress::Ingress;
@@ -29,19 +30,30 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How often the host's routes are searched for overlaps.
 const OVERLAPS_EVERY: Duration = Duration::from_secs(10);
 
+/// What the data plane has as a process of its own.
+#[derive(Debug)]
+pub struct HostParts {
+    pub kernel: Kernel,
+    pub ingress: Ingress,
+    pub dir: PathBuf,
+    pub lookups: Arc<Lookups>,
+}
+
 /// Serves until `stop`, or after a handover until the last connection has ended. `status` is `None` until the first plan
-/// is in effect. Without `kernel`, `ingress` and the data plane's `dir`, only names and ports are served.
+/// is in effect. Without `host`, only names and ports are served.
 pub async fn serve(
     mut plans: watch::Receiver<Option<Arc<NetworkPlan>>>,
     status: watch::Sender<Option<DataplaneStatus>>,
-    kernel: Option<Kernel>,
-    mut ingress: Option<Ingress>,
-    dir: Option<PathBuf>,
+    host: Option<HostParts>,
     sockets: Sockets,
     stop: CancellationToken,
 ) {
+    let (kernel, mut ingress, dir, lookups) = match host {
+        Some(HostParts { kernel, ingress, dir, lookups }) => (Some(kernel), Some(ingress), Some(dir), lookups),
+        None => Default::default(),
+    };
     let (zone, return_path) = (watch::Sender::default(), watch::Sender::default());
-    let mut resolver = Resolver::new(zone.subscribe(), sockets.clone(), stop.clone());
+    let mut resolver = Resolver::new(zone.subscribe(), Arc::clone(&lookups), sockets.clone(), stop.clone());
     let demand = ingress.as_ref().map(|ingress| Arc::clone(&ingress.demand)).unwrap_or_default();
     let mut dial_log = kernel.as_ref().map(|_| DialLog::default());
     let mut forwarder = Forwarder::new(
@@ -66,6 +78,7 @@ pub async fn serve(
             if before.is_none_or(|before| !Arc::ptr_eq(&before, &plan)) {
                 // In place: readers only borrow the zone.
                 zone.send_modify(|zone| plan.update_zone(Arc::make_mut(zone)));
+                lookups.follow(&plan.tasks.iter().map(|(id, task)| (*id, (&task.service, task.address))).collect());
                 publish(&demand.policies, zone.borrow().load_policies().clone());
             }
             let discovery_problem = match &mut discovery {
@@ -174,6 +187,7 @@ impl Rules {
         let known = plan.tasks.iter().filter(|(_, task)| plan.table.services.contains_key(&task.service));
         self.status.tasks = known.map(|(id, _)| *id).collect();
         self.status.paused.clone_from(&plan.paused);
+        self.status.restricts_egress = true;
         self.peers.clone_from(&done.peer_beacons);
         self.status.failure.clear();
         self.status.tunnelled = plan.table.ranges.zip(done.tunnel_mtu);

@@ -7,6 +7,7 @@
 mod cache;
 mod cgroup;
 mod disk;
+mod restriction;
 
 use proto::id::NodeId;
 use proto::v1;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use cache::CacheLedger;
 use cgroup::BuildCgroup;
 use disk::Disk;
+pub use restriction::{Blocked, restrict};
 
 use crate::runtime::ContainerRuntime;
 
@@ -45,7 +47,7 @@ impl Default for BuildLimits {
 
 #[derive(Debug)]
 pub struct BuildSlot {
-    node: NodeId,
+    pub node: NodeId,
     ledger: PathBuf,
     limits: BuildLimits,
     /// Fair, so builds run in the order in which they came.

@@ -64,6 +64,7 @@ pub async fn run(
                 paused,
                 certificates: certificates.borrow_and_update().clone(),
                 shutting_down: *shutting_down.borrow_and_update(),
+                egress: Arc::clone(&table.egress),
             };
             publish(&plans, Some(Arc::new(plan)));
         }
@@ -105,7 +106,15 @@ fn resolvers(task: &Assignment, table: &EndpointTable) -> Vec<IpAddr> {
         let meant = networks.find(|n| n.fixed_addresses.iter().any(|(name, at)| at == server && is_shared(name)));
         meant.and_then(|network| network.address).map_or(*server, IpAddr::V4)
     };
-    task.container.naming.servers.iter().map(reachable).collect()
+    // The host sends these queries, so the rules for a restricted task do not see them.
+    let is_allowed = |server: &&IpAddr| match **server {
+        _ if !table.egress.restricted.contains(&task.service.project) || reachable(server) != **server => true,
+        IpAddr::V4(at) => {
+            at == Ipv4Addr::LOCALHOST || !table.egress.blocks(&table.nodes, at, agent_dataplane::dns::PORT)
+        }
+        IpAddr::V6(at) => at.segments()[0] >> 13 == 1,
+    };
+    task.container.naming.servers.iter().filter(is_allowed).map(reachable).collect()
 }
 
 fn local_tasks(set: &AssignmentSet, table: &EndpointTable) -> BTreeMap<TaskId, LocalTask> {

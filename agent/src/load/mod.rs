@@ -23,7 +23,7 @@ use crate::view::View;
 use task_meter::{MeteredTask, TaskMeter};
 
 /// Reports that wait for the session. Further ones are dropped.
-pub const REPORTS_WAITING: usize = 8;
+pub const REPORTS_WAITING: usize = 24;
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
 /// How many tasks of a service are asked for its metric. All report the same number.
 const METRIC_SOURCES: usize = 3;

@@ -325,6 +325,10 @@ impl Node {
                 copies.clone().resume_installs(Arc::clone(&self.runtime), self.id, marks),
             );
         }
+        if self.mode == Mode::Host {
+            // An agent that was killed during a build has left them. Without `nft`, the node reports that itself.
+            let _ = agent_dataplane::network::egress::RestrictedBuilds::remove(self.id);
+        }
         let build_slot = Arc::new(BuildSlot::new(self.id, &config.data_dir, config.build_limits));
         tasks.spawn("build cache", Arc::clone(&build_slot).watch_disk(Arc::clone(&self.runtime)));
         let streams = Streams {
@@ -342,6 +346,7 @@ impl Node {
             link: self.link.clone(),
             sets: self.sets.clone(),
             views: self.views.clone(),
+            tables: self.endpoints.clone(),
         };
         let (requests_tx, requests) = mpsc::unbounded_channel();
         tasks.spawn_graceful("streams", |stop| streams.run(requests, stop));

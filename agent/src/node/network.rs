@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::tasks::Tasks;
 use super::{Mode, Node};
+use crate::calls::CallReporter;
 use crate::config::{AgentError, Config};
 use crate::dataplane::gate::NetworkGate;
 use crate::dataplane::{certificates, containers, key_rotation, planner};
@@ -53,9 +54,7 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
         planner::run(sets(), endpoints(), views(), interfaces, pems, config.shutdown.clone(), plans_tx),
     );
     if node.mode == Mode::Embedded {
-        tasks.spawn_graceful("data plane", |stop| {
-            server::serve(plans, status_tx, None, None, None, Sockets::default(), stop)
-        });
+        tasks.spawn_graceful("data plane", |stop| server::serve(plans, status_tx, None, Sockets::default(), stop));
     } else {
         let dir = DataplaneDir::open(&config.data_dir).map_err(AgentError::Dataplane)?;
         gate = NetworkGate(Some(status.clone()));
@@ -71,6 +70,8 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
             reports: reports.clone(),
         };
         tasks.spawn("load reporter", reporter.run(status.clone()));
+        let (data_dir, reports) = (config.data_dir.clone(), reports.clone());
+        tasks.spawn("call reporter", CallReporter { data_dir, plans: plans.clone(), views: views(), reports }.run());
         tasks.spawn("firewall test", self_test::run(plans, firewall_problem_tx));
     }
     Ok(Network { status, firewall_problem, advertised, connections, gate, load, load_sender: reports })

@@ -10,6 +10,7 @@ use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
 use super::{Inputs, Outputs, StreamError, Streams, problem};
+use crate::builds::{Blocked, restrict};
 
 /// How long one build may keep the others waiting.
 const SLOT_HELD_MAX: Duration = Duration::from_secs(45 * 60);
@@ -32,7 +33,7 @@ impl Streams {
     ) -> Result<(), StreamError> {
         self.require_builds().await?;
         if build.slot {
-            return self.hold_build_slot(inputs, outputs).await;
+            return self.hold_build_slot(build.restricted, inputs, outputs).await;
         }
         let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
         let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;
@@ -58,13 +59,36 @@ impl Streams {
     }
 
     /// The client has the slot until it closes the stream.
-    async fn hold_build_slot(&self, inputs: &mut Inputs, outputs: &Outputs) -> Result<(), StreamError> {
+    async fn hold_build_slot(
+        &self,
+        is_restricted: bool,
+        inputs: &mut Inputs,
+        outputs: &Outputs,
+    ) -> Result<(), StreamError> {
         let queued = Some(self.build_slot.is_taken());
         outputs.send(Output::Ready(v1::StreamReady { queued, ..Default::default() })).await?;
-        let (slot, _turn) = self.build_slot.clone().take(self.engine()?, self.runtime.data_dir().await).await;
-        outputs.send(Output::BuildSlot(slot)).await?;
+        let (slot, turn) = self.build_slot.clone().take(self.engine()?, self.runtime.data_dir().await).await;
         let late = || problem(format!("the build has not finished within {} minutes", SLOT_HELD_MAX.as_secs() / 60));
-        tokio::time::timeout(SLOT_HELD_MAX, inputs.discard()).await.map_err(|_| late())?
+        let held = async { tokio::time::timeout(SLOT_HELD_MAX, inputs.discard()).await.map_err(|_| late())? };
+        if !is_restricted {
+            outputs.send(Output::BuildSlot(slot)).await?;
+            return held.await;
+        }
+        let mut blocked = restrict(self.build_slot.node, self.engine()?, self.tables.clone(), turn);
+        next_blocked(&mut blocked).await?;
+        outputs.send(Output::BuildSlot(slot)).await?;
+        let naming = async {
+            loop {
+                let blocked = next_blocked(&mut blocked).await?;
+                if !blocked.is_empty() {
+                    outputs.send(Output::BuildSlot(v1::BuildSlot { blocked, ..Default::default() })).await?;
+                }
+            }
+        };
+        tokio::select! {
+            ended = held => ended,
+            failed = naming => failed,
+        }
     }
 
     pub(super) async fn source_step(&self, action: v1::SourceAction, outputs: &Outputs) -> Result<(), StreamError> {
@@ -81,4 +105,13 @@ impl Streams {
         }
         outputs.send(Output::SourceResult(result)).await
     }
+}
+
+async fn next_blocked(blocked: &mut Blocked) -> Result<Vec<String>, StreamError> {
+    blocked.recv().await.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(|error| {
+        problem(format!(
+            "the node cannot restrict the build's network: {error}. To build without that, an admin can run `ctl \
+             cluster settings --restrict-egress false`"
+        ))
+    })
 }

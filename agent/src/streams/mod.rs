@@ -69,6 +69,7 @@ pub struct Streams {
     pub wireguard_port: Option<u16>,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
     pub views: watch::Receiver<View>,
+    pub tables: watch::Receiver<Arc<proto::endpoint::EndpointTable>>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -299,6 +299,8 @@ pub enum Command {
     ChangeImages { change: Box<ImageChange> },
     /// Sets how long deleted volumes are kept, or begins a recovery. Since State version 13.
     ChangeSetAside { change: SetAsideChange },
+    /// Sets whether calls are counted, and where previews and builds may connect. Since State version 13.
+    ConfigureNetwork { change: Box<crate::model::calls::NetworkChange> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -410,6 +412,10 @@ impl Command {
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { change } => change.version(),
+            Command::ConfigureNetwork { .. } => proto_model::compat::versions::CALLS,
+            Command::StepLoad { steps } if steps.iter().any(|(_, step)| matches!(step, LoadStep::Calls(_))) => {
+                proto_model::compat::versions::CALLS
+            }
             Command::StepLoad { steps }
                 if steps.iter().any(|(_, step)| matches!(step, LoadStep::Errors(of) if of.has_kind_of_failure())) =>
             {

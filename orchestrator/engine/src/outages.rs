@@ -44,7 +44,13 @@ pub fn noticed_within(state: &State, service: &Service, at: Time, now: Time, ms:
                 (Fault::Stopped, open.map_or(Time(0), |stop| stop.since))
             }
             None => {
-                let failed = failing(state, other, at, is_ongoing, is_dependency);
+                // Of two services that call each other, only the one that failed or was updated first can be the cause.
+                let update = service.rollout.as_ref().filter(|it| !it.is_done() || at.since_ms(it.began) <= NEAR_MS);
+                let own_start = update.map_or(at, |update| update.began.min(at));
+                let is_effect = |since: &Time| {
+                    is_dependency && *since >= own_start && depends_on(state, other, &service.key.service)
+                };
+                let failed = failing(state, other, at, is_ongoing, is_dependency).filter(|since| !is_effect(since));
                 // Failures after the start explain what has happened since then.
                 match ended_stop(state, service, other, at).filter(|(_, until)| at <= *until || failed.is_none()) {
                     Some((since, _)) => (Fault::Stopped, since),
@@ -121,20 +127,32 @@ fn is_reachable(state: &State, task: &Task) -> bool {
     !state.is_task_lost(task) && state.node(task.node).is_some_and(|node| !node.conditions.dataplane_failed)
 }
 
-/// The services that must run for this one. One that only has to complete, such as a migration, passes its own on.
+/// The services that must run for this one, by its file or by its calls. One that only has to complete, such as a
+/// migration, passes its own on.
 pub fn dependencies(state: &State, service: &Service) -> BTreeSet<ServiceName> {
     let (mut needed, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![service]);
     while let Some(one) = open.pop() {
-        for (name, dependency) in &one.spec.depends_on {
-            if dependency.condition != DependencyCondition::Completed {
+        let declared = one.spec.depends_on.iter();
+        let declared = declared.map(|(name, on)| (name.clone(), on.condition != DependencyCondition::Completed));
+        // A service that calls back the one that depends on it does not need that one.
+        let is_callback = |name: &ServiceName| {
+            sibling(state, service, name).is_none_or(|callee| callee.spec.depends_on.contains_key(&one.key.service))
+        };
+        let called =
+            state.observed_callees(one).filter(|name| **name != service.key.service && !is_callback(name)).cloned();
+        for (name, must_run) in declared.chain(called.map(|name| (name, true))) {
+            if must_run {
                 needed.insert(name.clone());
             }
-            if seen.insert(name) {
-                open.extend(sibling(state, service, name));
-            }
+            let next = sibling(state, service, &name);
+            open.extend(next.filter(|_| seen.insert(name)));
         }
     }
     needed
+}
+
+fn depends_on(state: &State, service: &Service, other: &ServiceName) -> bool {
+    dependencies(state, service).contains(other)
 }
 
 /// Another service of the same project.
@@ -147,7 +165,11 @@ fn without_effects(state: &State, service: &Service, mut found: Vec<Outage>) -> 
     let down = BTreeSet::from_iter(found.iter().map(|outage| outage.service.clone()));
     found.retain(|outage| {
         let failing = sibling(state, service, &outage.service).filter(|_| outage.fault == Fault::Failing);
-        failing.is_none_or(|failing| dependencies(state, failing).is_disjoint(&down))
+        failing.is_none_or(|failing| {
+            let is_mutual =
+                |name| sibling(state, service, name).is_some_and(|it| depends_on(state, it, &outage.service));
+            dependencies(state, failing).intersection(&down).all(is_mutual)
+        })
     });
     found
 }

@@ -21,6 +21,7 @@ use orchestrator_engine::words::{describe_exit, span};
 
 pub mod alert_log;
 pub mod alerts;
+pub mod calls;
 pub mod canary;
 pub mod causes;
 pub mod clock_gap;

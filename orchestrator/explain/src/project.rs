@@ -61,6 +61,11 @@ fn is_in_desired_state(summary: &Summary<ServiceState>) -> bool {
     matches!(summary.state, ServiceState::Running | ServiceState::Sleeping | ServiceState::Complete)
 }
 
+fn has_failing_call(state: &State, service: &Service) -> bool {
+    let mut calls = state.failing_calls(service);
+    service.spec.job.is_none() && calls.any(|call| call.is_needed() && state.is_present_call(service, call))
+}
+
 /// The answer of `ctl why` for a project.
 pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation> {
     let Some(project) = state.project(name) else { return super::source::before_first_release(state, name, wall) };
@@ -93,6 +98,9 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
             cause_and_next(state, job, wall)
         }
         None if let Some((cause, next)) = super::copies::trouble(state, name, wall) => (cause, next.into()),
+        None if let Some(caller) = own_services(state, name).find(|one| has_failing_call(state, one)) => {
+            cause_and_next(state, caller, wall)
+        }
         None => ("all of the project's services are in the desired state".to_owned(), Next::Nothing),
         Some((_, service)) if all > 1 && is_stopped && state.preview(name).is_none() => {
             let next =

@@ -18,6 +18,7 @@ use super::{
     Explanation, Next, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
     service as summarize_service, span,
 };
+use orchestrator_engine::model::calls::CallProblem;
 use orchestrator_engine::model::{Event, EventKind, Service, Task};
 use orchestrator_engine::outages::time_of;
 use orchestrator_engine::placement::slot_set::SlotSet;
@@ -27,7 +28,10 @@ use orchestrator_engine::words::ago;
 
 /// Explains a service or one slot. `wall` is the current time, for computing ages.
 pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
-    if let Some(told) = super::job::why(state, key, wall) {
+    if let Some(mut told) = super::job::why(state, key, wall) {
+        let job = state.service(state.job_run(key).map_or(key, |(job, _)| job));
+        let calls = job.into_iter().flat_map(|job| state.failing_calls(job).map(move |call| (job, call)));
+        told.detail.extend(calls.map(|(job, call)| super::calls::describe(state, job, call).0));
         return Some(told);
     }
     let service = state.service(key)?;
@@ -38,6 +42,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     };
     super::incidents::add_to(&mut explained, state, service, wall);
     add_dependencies(&mut explained, state, service, &causes);
+    add_calls(&mut explained, state, service, &causes);
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(orchestrator_engine::admission::registrations::unlisted(state, service));
     explained.detail.extend(super::warnings::of_service(state, key).iter().map(|text| format!("warning: {text}")));
@@ -90,6 +95,26 @@ fn add_dependencies(told: &mut Explanation, state: &State, service: &Service, ca
             (told.cause, told.next) = (cause, next.into());
         } else {
             told.detail.push(cause);
+        }
+    }
+}
+
+/// A failing call is the cause if nothing else is wrong, and comes before the failures of tasks and requests that it
+/// explains. After a cause that outranks it, it is a detail.
+fn add_calls(told: &mut Explanation, state: &State, service: &Service, causes: &[causes::Cause]) {
+    let is_release = |cause: &&causes::Cause| matches!(cause.kind, causes::Kind::Release(_));
+    let first = causes.iter().find(|cause| !is_release(cause));
+    for cause in causes {
+        let causes::Kind::Call(call) = &cause.kind else { continue };
+        let (text, next) = super::calls::describe(state, service, call);
+        if Some(cause) != first || cause.evidence == causes::Evidence::Coincidence {
+            let is_blocked = matches!(call.problem, CallProblem::Blocked(_));
+            told.detail.push(if is_blocked { format!("{text}; {next}") } else { text });
+        } else if told.next == Next::Nothing && state.is_present_call(service, call) {
+            (told.cause, told.next) = (text, next.into());
+        } else {
+            told.detail.insert(0, std::mem::replace(&mut told.cause, text));
+            told.next = if told.next == Next::Nothing { next.into() } else { format!("{next}; {}", told.next).into() };
         }
     }
 }

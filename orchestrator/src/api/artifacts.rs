@@ -118,10 +118,18 @@ impl Api {
 
     pub(super) async fn open_build(&self, request: Request<Inputs>) -> Result<Flow<v1::StreamOutput>, Status> {
         let (call, action, inputs) = opening(request).await?;
-        let Action::Build(build) = action else { return Err(wrong_opening("`build`")) };
+        let Action::Build(mut build) = action else { return Err(wrong_opening("`build`")) };
         let project = self.may_build(&call, &build.project)?;
         let node = named(&self.present(), &build.node)?;
         let host = self.present().node_name(node);
+        build.restricted = matches!(call.caller(), Caller::Source { .. }) && self.present().restricts_egress(&project);
+        if build.restricted
+            && self.present().node(node).is_some_and(|it| !it.info.features.contains(proto::node::FEATURE_CALLS))
+        {
+            let why =
+                format!("the agent of {host} is too old to restrict a build's network; run `ctl cluster upgrade`");
+            return Err(Status::failed_precondition(why));
+        }
         let note = call.note(project.as_str(), format!("node/{host}"), "build".to_owned());
         self.change(&call, None, Command::NoteAccess { note }).await?;
         for (project, change) in if build.slot { giving_way(&self.present(), &project, node) } else { Vec::new() } {

@@ -72,8 +72,15 @@ impl Api {
         call: &CallContext,
         request: v1::ConfigureClusterRequest,
     ) -> Result<v1::ClusterSettings, Status> {
-        let v1::ConfigureClusterRequest { request, lost_after_ms, auto_rebalance, image_checks, keep_deleted_ms } =
-            request;
+        let network = super::calls::change(&request)?;
+        let v1::ConfigureClusterRequest {
+            mut request,
+            lost_after_ms,
+            auto_rebalance,
+            image_checks,
+            keep_deleted_ms,
+            ..
+        } = request;
         if let Some(keep_deleted_ms) = keep_deleted_ms {
             if self.place.dev {
                 return Err(Status::failed_precondition("a dev cluster keeps no deleted volumes"));
@@ -82,7 +89,10 @@ impl Api {
                 .await?;
         }
         if lost_after_ms.is_some() || auto_rebalance.is_some() {
-            self.change(call, request, Command::ConfigureCluster { lost_after_ms, auto_rebalance }).await?;
+            self.change(call, request.take(), Command::ConfigureCluster { lost_after_ms, auto_rebalance }).await?;
+        }
+        if let Some(change) = network {
+            self.change(call, request, Command::ConfigureNetwork { change: Box::new(change) }).await?;
         }
         if let Some(checks) = image_checks {
             // A request id covers one command, and repeating this one does no harm.
@@ -91,7 +101,17 @@ impl Api {
         let state = self.fresh_state().await?;
         let ClusterSettings { lost_after_ms, auto_rebalance, image_checks, .. } = state.settings();
         let keep_deleted_ms = state.keep_deleted_ms().map(|ms| if self.place.dev { 0 } else { ms });
-        Ok(v1::ClusterSettings { lost_after_ms, auto_rebalance, image_checks, keep_deleted_ms })
+        let (network, has_calls) = (state.network_settings(), state.version() >= proto::compat::versions::CALLS);
+        let by_default = (has_calls && state.unrestricted_by_age().next().is_none()).then_some(true);
+        Ok(v1::ClusterSettings {
+            lost_after_ms,
+            auto_rebalance,
+            image_checks,
+            keep_deleted_ms,
+            count_calls: has_calls.then(|| state.counts_calls()),
+            restrict_egress: network.restrict_egress.or(by_default),
+            allowed_egress: network.exceptions.iter().map(ToString::to_string).collect(),
+        })
     }
 }
 

@@ -107,6 +107,13 @@ impl History for Api {
         super::rollout::preview_undo(&self.present(), &request).map(Response::new)
     }
 
+    async fn get_calls(&self, request: Request<v1::GetCallsRequest>) -> Answer<v1::GetCallsResponse> {
+        let (call, request) = admit_change(request)?;
+        self.read_barrier().await?;
+        let (shown, state) = (call.projects(&request.project), self.present());
+        Ok(Response::new(super::calls::view(&state, self.load.calls(&state, |project| shown.has(project.as_str())))))
+    }
+
     async fn check_hosts(&self, request: Request<v1::CheckHostsRequest>) -> Answer<v1::CheckHostsResponse> {
         let (action, before) = (Action::CheckHost(admit(request)?), now_ms());
         let hosts = self.ask_nodes(action).map(|(node, answer)| {
@@ -122,8 +129,8 @@ impl History for Api {
         let state = self.present();
         let gap = crate::explain::clock_gap::finding(&state, state.clock(), proto::revision::Wall(now_ms()));
         let of_images = crate::explain::images::finding(&state).filter(|_| !self.place.dev);
-        let of_state =
-            Vec::from_iter(gap.into_iter().chain(of_images).chain(crate::explain::tokens::late_operators(&state)));
+        let of_state = gap.into_iter().chain(of_images).chain(crate::explain::calls::finding(&state));
+        let of_state = Vec::from_iter(of_state.chain(crate::explain::tokens::late_operators(&state)));
         let findings = self.host_loss().into_iter().chain(of_zone.iter().chain(&of_state).map(Into::into)).collect();
         Ok(Response::new(v1::CheckHostsResponse { hosts, findings }))
     }

@@ -7,6 +7,7 @@ mod alerts;
 mod artifacts;
 mod audit;
 mod blobs;
+mod calls;
 mod changes;
 mod console;
 mod copies;

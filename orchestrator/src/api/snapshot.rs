@@ -108,6 +108,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         reason_is_rollout_cause: explained.is_rollout_cause,
         degraded_by: String::new(),
         failed_during: explain::causes::failed_during(state, service).unwrap_or_default(),
+        failing_call: explain::calls::summary(state, service),
         job: super::schedule_views::job(state, service),
         ready: counts.ready,
         current: counts.current,

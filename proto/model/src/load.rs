@@ -7,8 +7,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::id::{ServiceKey, TaskId};
+use crate::node::ClosedPort;
 pub use crate::route::answers::Answers;
 use crate::route::traffic::{CLIENT_CLOSED, OTHER_PATHS, RequestCounts, RouteTraffic};
+use crate::service_calls::ServiceCalls;
 use crate::spec::ScaleMetric;
 
 pub const REPORT_EVERY_MS: u64 = 1_000;
@@ -48,6 +50,12 @@ pub struct LoadReport {
     /// The routes that had requests. The agent adds them, so they are not in the data plane's reports.
     #[serde(skip)]
     pub routes: Vec<RouteResponses>,
+    /// The services that have made calls. The agent adds them, too.
+    #[serde(skip)]
+    pub calls: Vec<ServiceCalls>,
+    /// The ports on which this node's tasks have refused connections because they do not listen there.
+    #[serde(skip)]
+    pub closed_ports: Vec<ClosedPort>,
 }
 
 /// How one node's gateway has answered the requests of a route.

@@ -32,6 +32,8 @@ pub const FEATURE_SET_ASIDE: &str = "set-aside";
 pub const FEATURE_DELETES_AT_ONCE: &str = "deletes-at-once";
 /// The node can ship and replay the write-ahead log of PostgreSQL.
 pub const FEATURE_WAL: &str = "wal";
+/// The node counts its tasks' calls, and can restrict the egress of previews and builds.
+pub const FEATURE_CALLS: &str = "calls";
 /// Feature of an agent: it carries out `Assignment::sync`.
 pub const FEATURE_SYNC: &str = "sync-postgres";
 /// The host has restic, in a version that the agent can use.

@@ -54,6 +54,14 @@ pub struct EngineFacts {
     pub is_podman: bool,
 }
 
+/// The network on which BuildKit runs its steps.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DefaultBridge {
+    pub interface: String,
+    /// By their ids: each with the id of its container, and its address. A build step has one too, but is no container.
+    pub endpoints: std::collections::BTreeMap<String, (String, String)>,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalImage {
     /// The digest of its configuration in the classic store, and of its manifest in the containerd store.
@@ -101,6 +109,25 @@ impl Engine {
     /// `cgroupfs`, `systemd` or `none`.
     pub async fn cgroup_driver(&self) -> Result<String, EngineError> {
         Ok(text(&self.json(request(Method::GET, "/info", None)?, LOOK_WITHIN).await?["CgroupDriver"]))
+    }
+
+    /// `None` if the engine runs without one.
+    pub async fn default_bridge(&self) -> Result<Option<DefaultBridge>, EngineError> {
+        let network = match self.json(request(Method::GET, "/networks/bridge", None)?, LOOK_WITHIN).await {
+            Err(EngineError::Refused { status: 404, .. }) => return Ok(None),
+            answer => answer?,
+        };
+        let listed = network["Containers"].as_object().into_iter().flatten();
+        let address = |on: &Value| text(&on["IPv4Address"]).split('/').next().unwrap_or_default().to_owned();
+        let endpoints = listed.map(|(id, on)| (text(&on["EndpointID"]), (id.clone(), address(on)))).collect();
+        Ok(Some(DefaultBridge { interface: text(&network["Options"]["com.docker.network.bridge.name"]), endpoints }))
+    }
+
+    /// 0 if the container does not run.
+    pub async fn pid_of(&self, container: &str) -> Result<i64, EngineError> {
+        let found =
+            self.json(request(Method::GET, &format!("/containers/{container}/json"), None)?, LOOK_WITHIN).await?;
+        Ok(found["State"]["Pid"].as_i64().unwrap_or_default())
     }
 
     /// The id and size of each record in BuildKit's cache, the least recently used first. It needs Docker 23.

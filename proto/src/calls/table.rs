@@ -219,6 +219,7 @@ calls! {
         ListVolumes          No  No  Yes Own Own No  Leader      Read   "listing the volumes"               |r| List(&mut r.project);
         CheckHosts           No  No  Yes No  No  No  Leader      Read   "checking the hosts"                |_| Nothing;
         PreviewUndo          No  No  Yes Own Own No  Leader      Read   "comparing the releases"            |r| One(&r.project);
+        GetCalls             No  No  Yes Own Own No  Leader      Read   "reading the calls"                 |r| List(&mut r.project);
     }
     console "wherry.v1.Console", max CONSOLE {
         GetCaller            No  No  Yes Yes Yes No  Here        Read   "opening the console"               |_| Nothing;

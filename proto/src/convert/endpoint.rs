@@ -95,6 +95,7 @@ impl From<&EndpointTable> for v1::EndpointTable {
             nodes: list_to(&t.nodes),
             exports: super::map_to(&t.exports),
             gateway: to_wire!(part & *t.gateway),
+            egress: to_wire!(part & *t.egress),
             ranges: to_wire!(message_if t.ranges),
         }
     }
@@ -121,6 +122,7 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             nodes: Arc::new(list_from("nodes", w.nodes)?),
             gateway: Arc::new(or_default("gateway", w.gateway)?),
             exports: Arc::new(super::map_from("exports", w.exports)?),
+            egress: Arc::new(or_default("egress", w.egress)?),
         })
     }
 }

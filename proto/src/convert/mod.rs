@@ -56,6 +56,7 @@ mod mirror;
 
 mod artifact;
 mod assignment;
+mod calls;
 mod container;
 mod discovery;
 mod endpoint;

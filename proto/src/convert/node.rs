@@ -53,11 +53,11 @@ mirror!(Finding { check: same, level: text, message: same, remedy: same, command
 mirror!(WireguardInfo { public_key: text, port: port });
 mirror!(ForwardStatus { service: message, port: message, bound: port_or_zero, problem: same });
 
-fn task_to(task: &TaskId) -> u64 {
+pub(super) fn task_to(task: &TaskId) -> u64 {
     task.0
 }
 
-fn task_from(_field: &str, number: u64) -> Result<TaskId, ConvertError> {
+pub(super) fn task_from(_field: &str, number: u64) -> Result<TaskId, ConvertError> {
     Ok(TaskId(number))
 }
 

@@ -180,6 +180,12 @@ fn table() -> EndpointTable {
     };
     EndpointTable {
         gateway: Arc::default(),
+        egress: Arc::new(crate::egress::EgressPolicy {
+            finds_names: true,
+            counts_calls: true,
+            restricted: [key().project].into(),
+            exceptions: ["10.0.0.5:3142".parse().expect("an exception")].into(),
+        }),
         exports: Arc::new([("loki".to_owned(), crate::spec::samples::export())].into()),
         epoch: Epoch(5),
         revision: Revision(6),

@@ -1,9 +1,10 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `sync`, `load`, `requests` and `alerts`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `sync`, `load`, `requests`, `calls` and `alerts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
 mod alerts;
+mod calls;
 mod data;
 mod hosts;
 mod load;
@@ -191,6 +192,7 @@ impl World {
             ["why", "node", name] => self.why_node(name),
             ["why", "project", name] => self.why_project(name),
             ["events", count] => self.events(parse(count)?),
+            ["calls", rest @ ..] => self.obey_about_calls(rest),
             ["sync", rest @ ..] => self.obey_about_sync(rest),
             other => self.obey_about_hosts(other),
         }

@@ -81,8 +81,8 @@ fn requests(row: &Row) -> Vec<Vec<u8>> {
         | "WriteTerminal" | "BeginSignIn" | "SignIn" | "SignOut" | "UpdateImages" => Vec::new(),
         "GetVersion" | "GetCaller" | "Check" | "Watch" | "ServerReflectionInfo" => vec![Vec::new()],
         "GetDeployment" | "GetChannels" | "GetExports" | "GetSources" | "GetPreviews" | "ListBackups"
-        | "GetGateway" | "ListVolumes" | "PreviewUndo" | "GetReleases" | "GetBuildSecrets" | "SealVariable"
-        | "KeepArtifact" | "GetImages" | "CheckImages" => named_or_not(&of_project),
+        | "GetGateway" | "ListVolumes" | "PreviewUndo" | "GetCalls" | "GetReleases" | "GetBuildSecrets"
+        | "SealVariable" | "KeepArtifact" | "GetImages" | "CheckImages" => named_or_not(&of_project),
         "GetSettings" => named_or_not(&|project| v1::GetSettingsRequest { project, pools: true }.encode_to_vec()),
         "GetSnapshot" | "WatchSnapshot" => {
             named_or_not(&|project| v1::GetSnapshotRequest { project, events: 1_000, tasks: None }.encode_to_vec())

@@ -2,12 +2,13 @@
 //!
 //! Pure: `zone`, `names` and `service` look names up, `answer` builds records, `packet` and `fast` encode them. With
 //! I/O: `server` and `tcp` own the sockets, `upstream` and `host_resolvers` forward external names, `resolver` keeps
-//! everything up to date. `resolv_conf` renders the containers' file. Never
+//! everything up to date. `lookups` remembers what each task has asked, and `resolv_conf` renders the containers' file. Never
 //! queries the control plane and never caches. Runs in the data plane.
 
 pub mod answer;
 mod fast;
 pub mod host_resolvers;
+pub mod lookups;
 mod names;
 pub mod packet;
 pub mod resolv_conf;

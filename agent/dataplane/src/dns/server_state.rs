@@ -11,6 +11,7 @@ use proto::sync::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::lookups::Lookups;
 use super::upstream::{OwnServers, Upstreams};
 use super::zone::Zone;
 
@@ -22,6 +23,7 @@ pub(super) struct ServerState {
     pub(super) clients: Vec<Cidr>,
     pub(super) own: SocketAddr,
     pub(super) own_servers: watch::Receiver<Arc<OwnServers>>,
+    pub(super) lookups: Arc<Lookups>,
     pub(super) handed_over: CancellationToken,
 }
 

@@ -166,6 +166,7 @@ impl Connection {
             self.seed = self.seed.wrapping_add(1);
             let zone = self.place.shared.zone.borrow();
             let step = respond(&zone, Some(self.place.client), query, Transport::Tcp, self.seed, &mut reply);
+            self.place.shared.lookups.note_own_reply(&zone, self.place.client, &reply);
             drop(zone);
             match step {
                 Step::Drop => {}
@@ -185,6 +186,7 @@ impl Connection {
     }
 
     fn push(&mut self, reply: &[u8]) {
+        self.place.shared.lookups.note_reply(&self.place.shared.zone.borrow(), self.place.client, reply);
         push_frame(&mut self.replies, reply);
     }
 }

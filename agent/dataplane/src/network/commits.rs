@@ -10,6 +10,7 @@ use rustix::net::RecvFlags;
 use rustix::net::netlink::NETFILTER;
 
 use super::netlink;
+use super::ruleset::CALLS_TABLE_PREFIX;
 
 /// `NFNLGRP_NFTABLES`.
 const GROUP: u32 = 7;
@@ -39,7 +40,7 @@ impl Commits {
                     for (kind, body) in messages(&buffer[..read]) {
                         match kind {
                             COMMITTED => count = count.saturating_add(std::mem::take(&mut is_ours).into()),
-                            _ => is_ours |= body.windows(TABLE_PREFIX.len()).any(|part| part == TABLE_PREFIX),
+                            _ => is_ours |= has(body, TABLE_PREFIX) && !has(body, CALLS_TABLE_PREFIX.as_bytes()),
                         }
                     }
                 }
@@ -50,6 +51,10 @@ impl Commits {
             }
         }
     }
+}
+
+fn has(body: &[u8], text: &[u8]) -> bool {
+    body.windows(text.len()).any(|part| part == text)
 }
 
 /// The type and the body of each message.

@@ -63,7 +63,7 @@ pub(super) fn open_without_zone(mark: u32, mask: u32) -> io::Result<Vec<(SocketA
     let mask = Attribute::Other(DefaultNla::new(CTA_MARK_MASK, mask.to_be_bytes().into()));
     let query = for_ipv4(ConntrackMessage::Get(vec![Attribute::CtaMark(mark), mask]));
     let mut flows = Vec::new();
-    netlink::for_each_reply(Some(NETFILTER), vec![(query, NLM_F_DUMP)], |reply| {
+    netlink::for_each_reply(Some(NETFILTER), vec![(query, NLM_F_DUMP)], |reply: NetfilterMessage| {
         if let NetfilterMessageInner::Conntrack(ConntrackMessage::New(entry)) = reply.inner
             && entry.iter().any(says_tcp_is_open)
         {

@@ -10,11 +10,13 @@ use std::sync::{Arc, LazyLock};
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
+use proto::ranges::Cidr;
 
 use super::beacon::Beacon;
 use super::changes::NetworkChanges;
 use super::commits::Commits;
 use super::conntrack;
+use super::egress::{self, RESTRICTED_CLIENT, RestrictedBuilds};
 use super::entry_zones::EntryZones;
 use super::nftables::{self, Table};
 use super::overlay::{Overlay, Tunnel, smallest_mtu};
@@ -167,6 +169,7 @@ impl Kernel {
         let lost_endpoint = self.elements.update(plan, zone, tunnels);
         let mut wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
         super::dial_log::add_rules(&mut wanted[0], plan, zone);
+        egress::add_rules(&mut wanted[0], plan);
         if old.is_none() {
             self.entry_zones = EntryZones::read();
         }
@@ -202,6 +205,8 @@ fn add_routes(plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
     if let Some(ranges) = plan.table.ranges {
         added |= routes::add_link_route(ranges.services, bridge.index, 0)?;
     }
+    // Replies are routed before their NAT is undone, and a host may have no default route.
+    routes::add_link_route(Cidr::host(RESTRICTED_CLIENT), bridge.index, 0)?;
     let to_forwarder = |family| {
         // The subnet's address is a table number that no other cluster on this host has.
         let table = u32::from(plan.network.subnet);
@@ -282,5 +287,7 @@ pub fn remove(plan: &NetworkPlan, bridge: &str) -> io::Result<()> {
     vxlan::remove(plan.cluster)?;
     wireguard::remove(plan.node)?;
     nftables::run(&table_names(&plan.network).map(|table| nftables::removal(&table)).concat())?;
+    nftables::run(&nftables::removal(&super::calls::table_name(&plan.network)))?;
+    RestrictedBuilds::remove(plan.node)?;
     routes::remove_all(bridge)
 }

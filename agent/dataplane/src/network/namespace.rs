@@ -92,6 +92,11 @@ pub fn set_up(setup: &NamespaceSetup, bridge: &str) -> io::Result<Interface> {
     Ok(Interface { port: port.name, mac: inside.mac, pid: setup.pid, ipv6 })
 }
 
+/// The port on `bridge` of the container with this process.
+pub fn port_of(pid: i64, bridge: &str) -> io::Result<String> {
+    Ok(veth_pair(&of_process(pid)?, bridge)?.1.name)
+}
+
 /// The container's end and the host's. Finding it also proves that the process id has not gone to another program.
 fn veth_pair(namespace: &File, bridge: &str) -> io::Result<(NetDevice, NetDevice)> {
     let bridge = routes::link_named(bridge)?.ok_or(io::ErrorKind::NotFound)?;

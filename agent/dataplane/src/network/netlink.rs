@@ -32,14 +32,11 @@ where
 }
 
 /// Like `exchange`, for dumps that are too long to keep.
-pub(super) fn for_each_reply<M>(
+pub(super) fn for_each_reply<M: NetlinkSerializable, R: NetlinkDeserializable>(
     protocol: Option<Protocol>,
     messages: Vec<(M, u16)>,
-    mut take: impl FnMut(M),
-) -> io::Result<()>
-where
-    M: NetlinkSerializable + NetlinkDeserializable,
-{
+    mut take: impl FnMut(R),
+) -> io::Result<()> {
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
     let mut bytes = Vec::new();
     for (message, flags) in messages {
@@ -57,7 +54,7 @@ where
         let (received, _) = retry_on_intr(|| rustix::net::recv(&socket, &mut buffer[..], RecvFlags::empty()))?;
         let mut rest = &buffer[..received];
         while let Some(length) = rest.first_chunk().map(|length| u32::from_ne_bytes(*length).max(4) as usize) {
-            match NetlinkMessage::<M>::deserialize(rest).map(|reply| reply.payload) {
+            match NetlinkMessage::<R>::deserialize(rest).map(|reply| reply.payload) {
                 Ok(NetlinkPayload::InnerMessage(reply)) => take(reply),
                 Ok(NetlinkPayload::Error(error)) if error.code.is_some() => return Err(error.to_io()),
                 Ok(NetlinkPayload::Error(_) | NetlinkPayload::Done(_)) => return Ok(()),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use gateway::CertificatePem;
 use proto::assignment::{Forward, NodeNetwork};
+use proto::egress::EgressPolicy;
 use proto::endpoint::EndpointTable;
 use proto::id::{ClusterId, NodeId, ServiceKey, TaskId};
 use proto::ranges::Cidr;
@@ -40,6 +41,9 @@ pub struct NetworkPlan {
     /// The host is shutting down, so its health URL fails, and the delegated zone leaves it out.
     #[serde(default)]
     pub shutting_down: bool,
+    /// The table's. The data plane gets it only here, because version 0.4.0 refuses a table with an unknown field.
+    #[serde(default)]
+    pub egress: Arc<EgressPolicy>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +94,7 @@ impl NetworkPlan {
             paused: BTreeSet::new(),
             certificates: Certificates::new(),
             shutting_down: false,
+            egress: Arc::default(),
         }
     }
 
@@ -101,7 +106,7 @@ impl NetworkPlan {
         self.bridge = self.bridge.or_else(|| previous.bridge.clone());
         self.interfaces = self.interfaces.or_else(|| previous.interfaces.clone());
         if (self.table.epoch, self.table.revision) < (previous.table.epoch, previous.table.revision) {
-            self.table = Arc::clone(&previous.table);
+            (self.table, self.egress) = (Arc::clone(&previous.table), Arc::clone(&previous.egress));
         }
         for (name, pem) in previous.certificates.iter().filter(|(name, _)| self.table.gateway.has_certificate(name)) {
             self.certificates.entry(name.clone()).or_insert_with(|| pem.clone());

@@ -26,6 +26,9 @@ use crate::dns::zone::Zone;
 /// Marks replies that are addressed to a client of a published port, but belong to the forwarder's socket.
 pub(super) const FORWARDER_MARK: u32 = 0x5800_0000;
 
+/// How the name begins of the table that only counts.
+pub(super) const CALLS_TABLE_PREFIX: &str = "wherry_calls";
+
 pub type Ruleset = [Table; 2];
 
 /// Named after the subnet, so that a new cluster replaces what a dead one left for the same addresses.

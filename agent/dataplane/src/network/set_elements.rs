@@ -47,12 +47,17 @@ pub(super) fn commit(changes: &[ElementChange<'_>]) -> io::Result<()> {
     netlink::exchange(Some(rustix::net::netlink::NETFILTER), batch).map(drop)
 }
 
+pub(super) fn family_and_name(table: &str) -> Option<(NetfilterProtoFamily, &str)> {
+    match table.split_once(' ')? {
+        ("inet", name) => Some((NetfilterProtoFamily::Inet, name)),
+        ("ip", name) => Some((NetfilterProtoFamily::IPv4, name)),
+        ("bridge", name) => Some((NetfilterProtoFamily::Bridge, name)),
+        _ => None,
+    }
+}
+
 fn message(change: &ElementChange<'_>) -> Option<NetfilterMessage> {
-    let (family, table) = match change.table.split_once(' ')? {
-        ("inet", table) => (NetfilterProtoFamily::Inet, table),
-        ("bridge", table) => (NetfilterProtoFamily::Bridge, table),
-        _ => return None,
-    };
+    let (family, table) = family_and_name(change.table)?;
     let parts = change
         .kind
         .split(" : ")

@@ -62,6 +62,18 @@ pub struct ClusterSettingsArgs {
     /// How long the volumes that are deleted from now on can be recovered, from 0s to 720h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub keep_deleted: Option<Duration>,
+    /// Count the connections that containers open, for `ctl top calls`, `ctl why` and the map
+    #[arg(long, value_name = "BOOL")]
+    pub count_calls: Option<bool>,
+    /// Keep previews and builds from Git away from the hosts, private networks and metadata services
+    #[arg(long, value_name = "BOOL")]
+    pub restrict_egress: Option<bool>,
+    /// Let previews and builds reach an address or range all the same, such as 10.0.0.5:3142
+    #[arg(long, value_name = "ADDRESS[:PORT]")]
+    pub allow_egress: Vec<proto::egress::EgressException>,
+    /// Remove an entry of --allow-egress
+    #[arg(long, value_name = "ADDRESS[:PORT]")]
+    pub disallow_egress: Vec<proto::egress::EgressException>,
 }
 
 #[derive(Debug, ClapArgs)]

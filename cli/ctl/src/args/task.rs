@@ -128,10 +128,10 @@ pub struct RunArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = TOP_USAGE_HELP)]
 pub struct TopArgs {
-    /// What to show: `nodes`, `projects`, `tasks`, `paths`, or the name of a service or replica [default: tasks]
+    /// What to show: `nodes`, `projects`, `tasks`, `paths`, `calls`, or the name of a service or replica [default: tasks]
     #[arg(add = NameKind::Slots)]
     pub what: Option<String>,
-    /// Show only the node, project, task or service with this name; use after one of those four words
+    /// Show only the node, project, task or service with this name; use after one of those five words
     pub name: Option<String>,
     /// Sum up a recent period (6h) or the time since a moment ('2026-01-31 14:30'), up to 14d ago
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
@@ -216,6 +216,7 @@ EXAMPLES
   ctl top web --since 6h       include tasks that no longer exist
   ctl top paths web            requests of the last 5 minutes, by URL path
   ctl top paths --since 9h --until 8h --sort latency
+  ctl top calls                which service calls which, and which calls fail
 
 A task's or project's CPU usage is a percentage of one core. A node's CPU usage
 is a percentage of all its cores.

@@ -1,4 +1,4 @@
-//! `ctl top`: what tasks, nodes or projects use, or which paths are requested.
+//! `ctl top`: what tasks, nodes or projects use, which paths are requested, or which service calls which.
 //!
 //! It is redrawn on a terminal, and printed once elsewhere.
 
@@ -14,6 +14,7 @@ use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::moment::unix_ms;
 use crate::name::{self, Scope, object};
+use crate::output::calls::{self, CallRow};
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::paths::{self, PathRow};
 use crate::output::table::{Table, cut};
@@ -41,6 +42,7 @@ enum Rows {
     Usage(List<UsageRow>),
     Paths(List<PathRow>),
     Projects(List<ProjectRow>),
+    Calls(List<CallRow>),
 }
 
 impl Rows {
@@ -49,6 +51,7 @@ impl Rows {
             Rows::Usage(list) => usage::table(&list.items, whole),
             Rows::Paths(list) => paths::table(&list.items),
             Rows::Projects(list) => projects::table(&list.items),
+            Rows::Calls(list) => calls::table(&list.items),
         }
     }
 
@@ -57,6 +60,7 @@ impl Rows {
             Rows::Usage(list) => list.items.iter().map(|row| format!("{}\n", row.name)).collect(),
             Rows::Paths(list) => list.items.iter().map(|row| format!("{}\n", row.path)).collect(),
             Rows::Projects(list) => list.items.iter().map(|row| format!("{}\n", row.0.project)).collect(),
+            Rows::Calls(list) => list.items.iter().map(|row| format!("{}\n", row.destination)).collect(),
         }
     }
 }
@@ -73,9 +77,10 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
     }
     let Measurement { rows, problems, notes } = measure(&client, args, &scope, span_ms).await?;
     session.terminal.notes(notes);
-    let has_no_paths = matches!(&rows, Rows::Paths(list) if list.items.is_empty());
+    let is_empty = matches!(&rows, Rows::Paths(list) if list.items.is_empty())
+        || matches!(&rows, Rows::Calls(list) if list.items.is_empty());
     session.terminal.print(&match format {
-        Format::Table | Format::Wide if has_no_paths => String::new(),
+        Format::Table | Format::Wide if is_empty => String::new(),
         Format::Json => to_json(&rows),
         Format::Yaml => to_yaml(&rows),
         Format::Name => rows.names(),
@@ -123,7 +128,7 @@ async fn follow(
         }
         session.terminal.redraw(&erase, &lines.join("\n"))?;
         erase = format!("\x1b[{}A\x1b[J", lines.len());
-        tokio::time::sleep(if matches!(rows, Rows::Paths(_)) { PATHS_PAUSE } else { PAUSE }).await;
+        tokio::time::sleep(if matches!(rows, Rows::Paths(_) | Rows::Calls(_)) { PATHS_PAUSE } else { PAUSE }).await;
     }
 }
 
@@ -136,6 +141,10 @@ async fn measure(client: &Client, args: &TopArgs, scope: &Scope, span_ms: u64) -
         Box::pin(measure_paths(client, args, scope, span_ms, &snapshot)).await
     } else if has_path_flags {
         Err(Failure::usage("--until and --sort are only for `ctl top paths`"))
+    } else if args.what.as_deref() == Some("calls")
+        && (args.name.is_some() || name::find("calls", scope, &snapshot).is_err())
+    {
+        Box::pin(measure_calls(client, args, scope, &snapshot)).await
     } else if let Some(word @ ("projects" | "project")) = args.what.as_deref()
         && (args.name.is_some() || name::find(word, scope, &snapshot).is_err())
     {
@@ -170,6 +179,34 @@ async fn measure_projects(
     let items = usage.projects.into_iter().map(ProjectRow).collect();
     let rows = Rows::Projects(List { kind: "ProjectUsageList", revision: snapshot.revision, items });
     Ok(Measurement { rows, problems: usage.problems, notes: usage.notes })
+}
+
+async fn measure_calls(
+    client: &Client,
+    args: &TopArgs,
+    scope: &Scope,
+    snapshot: &v1::Snapshot,
+) -> Result<Measurement, Failure> {
+    let named = args.name.as_deref().map(|text| name::find(text, scope, snapshot)).transpose()?;
+    if args.since.is_some() {
+        return Err(Failure::usage("`ctl top calls` shows only the last five minutes").hint("leave out --since"));
+    } else if named.as_ref().is_some_and(|named| named.slot.is_some()) {
+        return Err(Failure::usage("calls are counted for a whole service").hint("leave out the replica's number"));
+    }
+    let key = named.as_ref().map(|named| &named.key);
+    let mut answer = client.call(v1::GetCallsRequest { project: project(key, scope, snapshot)? }).await?;
+    if let Some(key) = key {
+        let is_callee = |to: &v1::Destination| to.kind() == v1::CalleeKind::Service && to.name == key.service;
+        answer
+            .calls
+            .retain(|edge| edge.caller.as_ref() == Some(key) || edge.destination.as_ref().is_some_and(is_callee));
+        answer.crowded.retain(|crowded| crowded == key);
+    }
+    let mut notes = calls::notes(&answer);
+    let items = Vec::from_iter(answer.calls.into_iter().filter_map(CallRow::new));
+    notes.extend(items.iter().filter_map(CallRow::failure));
+    let rows = Rows::Calls(List { kind: "CallList", revision: snapshot.revision, items });
+    Ok(Measurement { rows, problems: Vec::new(), notes })
 }
 
 async fn measure_paths(

@@ -2,6 +2,7 @@
 //!
 //! Never talks to a server. `Terminal` is the only way a command writes, so that tests read what a user would.
 
+pub mod calls;
 pub mod data_notes;
 pub mod findings;
 pub mod jobs;

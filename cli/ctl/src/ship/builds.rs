@@ -368,6 +368,7 @@ async fn on_node(
     let spec = BuildSpec { tags: vec![built_as.clone()], cgroup_parent: slot.cgroup_parent(), ..build.spec.clone() };
     let paths =
         slot.while_held(Box::pin(run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)))).await?;
+    session.terminal.notices(NoticeKind::NetworkProblem, slot.blocked_in_words());
     drop(slot);
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.call(v1::ImportBuildRequest { project, node, built_as, name }).await?;

@@ -40,7 +40,7 @@ impl BuildEngine for NodeEngine<'_> {
         let opened = self
             .shipment
             .client
-            .open_action(Action::Build(v1::BuildAction { project, node, session, slot: false }))
+            .open_action(Action::Build(v1::BuildAction { project, node, session, ..Default::default() }))
             .await;
         let stream = opened.map_err(|failure| EngineError::Local(failure.message))?;
         let (ours, theirs) = platform::pair()?;

@@ -2,6 +2,7 @@
 //!
 //! Read-only: the cluster continues if the wait ends early. Called by `apply`, `scale`, `delete` and `dev`.
 
+mod calls;
 pub mod errors;
 pub mod preview;
 pub mod readiness;
@@ -102,7 +103,7 @@ pub async fn until(
 ) -> Result<WaitOutcome, Failure> {
     let (project, since_revision) = (goal.project.clone(), goal.revision);
     let mut readiness = ReadinessCheck::new(goal);
-    let (ended, latest) = follow(terminal, client, &project, timeout, |snapshot, now_ms| {
+    let (mut ended, latest) = follow(terminal, client, &project, timeout, |snapshot, now_ms| {
         let outcome = match readiness.assess(snapshot, now_ms) {
             Verdict::Wait => None,
             Verdict::Done => Some(WaitOutcome::Done(Box::new(snapshot.clone()))),
@@ -113,7 +114,10 @@ pub async fn until(
         (readiness.lines(snapshot, now_ms), outcome)
     })
     .await?;
-    latest.iter().for_each(|snapshot| say_network_problems(terminal, snapshot));
+    if let Some(snapshot) = &latest {
+        say_network_problems(terminal, snapshot);
+        Box::pin(calls::add(terminal, client, &project, snapshot, &mut ended)).await;
+    }
     if let WaitOutcome::Done(snapshot) = &ended {
         say_canaries(terminal, snapshot, since_revision);
     }

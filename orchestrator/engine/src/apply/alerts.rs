@@ -225,6 +225,7 @@ pub(super) fn forget_failures_on(state: &mut State, node: NodeId) {
 /// Called when the service is gone.
 pub(super) fn forget_failures(state: &mut State, service: &ServiceKey) {
     state.alerts.incidents.remove(service);
+    state.alerts.calls.remove(service);
     let own = state.alerts.failures.range((service.clone(), Slot(0))..).take_while(|((key, _), _)| key == service);
     for key in Vec::from_iter(own.map(|(key, _)| key.clone())) {
         state.alerts.failures.remove(&key);

@@ -122,6 +122,9 @@ fn what(command: &Command) -> Option<What> {
             let (call, project, object, detail) = super::image_updates::describe(change)?;
             about(call, project, object, detail)
         }
+        Command::ConfigureNetwork { change } => {
+            about("ConfigureCluster", "", "cluster".to_owned(), super::calls::describe(change))
+        }
         Command::ChangeSetAside { change } => {
             let (call, project, object, detail) = super::volume::deleted::describe(change)?;
             about(call, project, object, detail)

@@ -10,6 +10,7 @@ mod artifact;
 mod audit;
 mod author;
 mod backup_targets;
+mod calls;
 mod canary;
 mod canary_start;
 mod claims;
@@ -245,6 +246,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         }
         Command::ChangePreview { parent, change } => preview::change(state, parent, change),
         Command::ChangeImages { change } => image_updates::change(state, change),
+        Command::ConfigureNetwork { change } => calls::configure(state, change),
         Command::ChangeSetAside { change } => volume::deleted::change(state, change),
         Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),

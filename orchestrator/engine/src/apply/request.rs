@@ -41,6 +41,7 @@ fn content(command: &Command) -> u64 {
         | Command::ChangePreview { .. }
         | Command::ChangeImages { .. }
         | Command::ChangeSetAside { .. }
+        | Command::ConfigureNetwork { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
         // The digest of a password is salted.
         Command::ChangeSettings { project, change: SettingsChange::PutLogin { registry, login } } => {

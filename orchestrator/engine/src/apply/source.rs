@@ -128,6 +128,7 @@ fn add_if_absent(
                 leftovers: Default::default(),
                 is_of_deleted_project: false,
                 scaled_to_zero: Default::default(),
+                is_restricted: state.version >= proto_model::compat::versions::CALLS,
             };
             state.sources.insert(project.clone(), Arc::new(source));
             Ok(())

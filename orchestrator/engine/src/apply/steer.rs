@@ -2,7 +2,7 @@
 
 use proto_model::id::ServiceKey;
 
-use super::{canary, done, incidents, refusal, release, rollout, scaling, undo};
+use super::{calls, canary, done, incidents, refusal, release, rollout, scaling, undo};
 use crate::command::Steer;
 use crate::model::LoadStep;
 use crate::outcome::{Outcome, Rejection};
@@ -29,6 +29,7 @@ pub(super) fn by_load(state: &mut State, steps: &[(ServiceKey, LoadStep)]) -> Ou
         let Some(service) = state.service(key).cloned() else { continue };
         match step {
             LoadStep::Errors(step) => incidents::step(state, key, step),
+            LoadStep::Calls(known) => calls::store(state, key, known),
             _ if !service.is_active() => {}
             LoadStep::Scale { from, to, cause } => scaling::scale(state, &service, [*from, *to], cause),
             LoadStep::Limit(limit) => scaling::note_limit(state, &service, limit.as_ref()),

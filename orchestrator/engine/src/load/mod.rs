@@ -3,20 +3,22 @@
 //! # Flow
 //! `policy` tells nodes what to measure. The leader gives their reports to an `Observer`, asks it for steps a few times
 //! a second, and proposes those. `readings` adds a service's reports up, `autoscaler` turns them into a count, and
-//! `canary` paces the steps of an update, whose answers `comparison` judges. `errors` finds the routes that fail.
+//! `canary` paces the steps of an update, whose answers `comparison` judges. `errors` finds the routes that fail, and
+//! `calls` the calls between services that do.
 //!
 //! # Guarantees
 //! Only decisions enter the log. A new leader starts with an empty `Observer`, so it waits a full period before it
 //! shrinks a service, and repeats the present canary step. Missing reports never remove a replica.
 
 mod autoscaler;
+mod calls;
 mod canary;
 pub mod comparison;
 mod errors;
 mod readings;
 mod sleep;
 
-use proto_model::compat::versions::{CLIENT_ERRORS, INCIDENTS};
+use proto_model::compat::versions::{CALLS, CLIENT_ERRORS, INCIDENTS};
 use proto_model::id::{NodeId, ProjectName, ServiceKey};
 use proto_model::load::{LoadPolicy, LoadReport, TrafficSplit};
 use proto_model::revision::Time;
@@ -25,6 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::{CanaryPhase, LoadStep, ScaleLimit, Service};
 use crate::state::State;
 use autoscaler::Autoscaler;
+use calls::CallWatch;
+pub use calls::{CALL_WRITES_IN_A_ROW, CallEdge, CallMap, EDGES_GUARANTEED, EDGES_MAX, PROJECT_EDGES_MAX, STREAKS_MAX};
 use canary::CanaryWatch;
 pub use canary::PROLONGED_MAX;
 use errors::ErrorWatch;
@@ -33,6 +37,8 @@ pub use readings::VALUE_MAX;
 
 /// Keeps a command well below the limit of a log entry. The other decisions are made again.
 pub const STEPS_MAX: usize = 200;
+/// Of those, the records of calls, which are larger.
+pub const CALL_STEPS_MAX: usize = 50;
 
 /// What the leader remembers of the reports.
 #[derive(Debug, Default)]
@@ -41,6 +47,7 @@ pub struct Observer {
     canaries: BTreeMap<ServiceKey, CanaryWatch>,
     to_wake: BTreeSet<ServiceKey>,
     errors: ErrorWatch,
+    calls: CallWatch,
 }
 
 impl Observer {
@@ -63,12 +70,14 @@ impl Observer {
             }
         }
         let has_failures = state.version() >= INCIDENTS && self.errors.report(state, report.routes, now);
-        has_failures || !self.to_wake.is_empty()
+        let has_calls =
+            state.version() >= CALLS && self.calls.report(state, node, (report.calls, report.closed_ports), now);
+        has_failures || has_calls || !self.to_wake.is_empty()
     }
 
     pub fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, LoadStep)> {
-        let Observer { mut autoscalers, mut canaries, to_wake, errors } = std::mem::take(self);
-        self.errors = errors;
+        let Observer { mut autoscalers, mut canaries, to_wake, errors, calls } = std::mem::take(self);
+        (self.errors, self.calls) = (errors, calls);
         let wake = |key, cause| (key, LoadStep::Scale { from: 0, to: 1, cause });
         let mut steps =
             Vec::from_iter(to_wake.into_iter().map(|key| wake(key, "a client tried to reach the service".to_owned())));
@@ -91,13 +100,22 @@ impl Observer {
             }
         }
         steps.extend(self.errors.steps(state, now).into_iter().map(|(key, step)| (key, LoadStep::Errors(step))));
+        if state.version() >= CALLS && !state.is_paused() {
+            let known = self.calls.steps(state, now, STEPS_MAX.saturating_sub(steps.len()).min(CALL_STEPS_MAX));
+            // An error step may roll an update back, which depends on the calls.
+            steps.splice(..0, known.into_iter().map(|(key, known)| (key, LoadStep::Calls(known))));
+        }
         steps.truncate(STEPS_MAX);
         steps
     }
 
     /// Whether only a change of State or an urgent report can lead to a step.
     pub fn is_idle(&self) -> bool {
-        self.autoscalers.is_empty() && self.canaries.is_empty() && self.errors.is_idle()
+        self.autoscalers.is_empty() && self.canaries.is_empty() && self.errors.is_idle() && self.calls.is_idle()
+    }
+
+    pub fn calls(&self, state: &State, is_shown: impl Fn(&ProjectName) -> bool, now: Time) -> CallMap {
+        self.calls.map(state, is_shown, now)
     }
 
     pub fn errors_during(&self, state: &State, project: &ProjectName, release: u64, now: Time) -> UpdateErrors {

@@ -33,6 +33,9 @@ pub struct Alerts {
     /// Oldest first; only the last one of a service can be open. They need no channel. Since State version 12.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub incidents: OrdMap<ServiceKey, Vec<Arc<Incident>>>,
+    /// By caller. Since State version 13.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub calls: OrdMap<ServiceKey, Arc<super::calls::KnownCalls>>,
 }
 
 /// Something that needs a person, in the words of `ctl why`.

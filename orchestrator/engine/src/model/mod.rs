@@ -4,6 +4,7 @@ pub mod alert;
 mod artifact;
 pub mod audit;
 pub mod blob;
+pub mod calls;
 pub mod clocks;
 pub mod console;
 pub mod copies;

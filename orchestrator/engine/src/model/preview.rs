@@ -19,6 +19,9 @@ pub struct PreviewPolicy {
     pub pull_requests: BTreeMap<u64, PullRequest>,
     /// Why they could not be listed the last time.
     pub listing_problem: String,
+    /// It was set up since State version 13, so the egress of its previews is restricted by default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_restricted: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -77,6 +77,8 @@ pub enum LoadStep {
     Canary { round: Revision, step: CanaryStep },
     // Since version 12.
     Errors(ErrorStep),
+    // Since version 13.
+    Calls(super::calls::KnownCalls),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -43,6 +43,9 @@ pub struct Source {
     /// The services that a person has scaled to zero, against their file. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scaled_to_zero: BTreeSet<ServiceName>,
+    /// It was added since State version 13, so the egress of its builds is restricted by default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_restricted: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -34,6 +34,8 @@ pub enum Refusal {
     NoFence,
     /// Its agent does not answer discovery APIs.
     NoDiscovery,
+    /// Its agent cannot restrict the egress of a preview.
+    NoRestriction,
     /// Its Docker Engine cannot be used.
     Engine(String),
     /// The node does not satisfy a placement constraint.
@@ -188,6 +190,11 @@ pub fn check_node(
     if !wanted.spec.discovery.is_empty() && !node.info.features.contains(proto_model::node::FEATURE_DISCOVERY) {
         return Err(Refusal::NoDiscovery);
     }
+    if !node.info.features.contains(proto_model::node::FEATURE_CALLS)
+        && state.is_restricted_preview(&wanted.key.project)
+    {
+        return Err(Refusal::NoRestriction);
+    }
     check_eligible(&wanted.spec, node)?;
     shipped_image(state, wanted, node)?;
     let granted = state.granted(&wanted.key.project);
@@ -313,6 +320,7 @@ impl Refusal {
             Refusal::DiskFull(_) => "disk",
             Refusal::NoFence => "fence",
             Refusal::NoDiscovery => "discovery",
+            Refusal::NoRestriction => "egress",
             Refusal::Engine(_) => "engine",
             Refusal::Constraint { constraint, .. } => return Cow::Owned(Written(constraint).to_string()),
             Refusal::Platform { .. } | Refusal::ImagePlatform { .. } => "platform",
@@ -342,6 +350,7 @@ impl fmt::Display for Refusal {
             Refusal::NoDiscovery => {
                 write!(f, "the node's agent is too old for `x-wherry.discovery`; upgrade the agent")
             }
+            Refusal::NoRestriction => write!(f, "the node's agent is too old to restrict a preview; upgrade the agent"),
             Refusal::NoFence => write!(f, "the node's agent is too old for `on_lost: fence`; upgrade the agent"),
             Refusal::Engine(problem) => write!(f, "the node's Docker Engine cannot be used: {problem}"),
             Refusal::Constraint { constraint, value } if value.is_empty() => {

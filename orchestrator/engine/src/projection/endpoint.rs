@@ -42,6 +42,7 @@ impl EndpointProjection {
             nodes: overlay_nodes(state).into(),
             gateway: Arc::new(gateway::table(state)),
             exports: Arc::new(exports::for_nodes(state)),
+            egress: Arc::new(state.egress_policy()),
             ranges: state.ranges().and_then(|r| r.nets()),
         };
         EndpointProjection { table, state: state.clone(), internal }
@@ -69,6 +70,13 @@ impl EndpointProjection {
             |state: &State| state.recovery().filter(|it| it.has_witnesses()).map(|it| (it.resumed, it.reported.len()));
         changed |= held(&before) != held(state);
         changed |= replace(&mut table.ranges, state.ranges().and_then(|r| r.nets()));
+        let has_same_egress = (before.version(), before.network_settings())
+            == (state.version(), state.network_settings())
+            && before.previews.ptr_eq(&state.previews)
+            && before.preview_policies.ptr_eq(&state.preview_policies);
+        if !has_same_egress {
+            changed |= replace(&mut table.egress, Arc::new(state.egress_policy()));
+        }
         if before.exports != state.exports {
             changed |= replace(&mut table.exports, Arc::new(exports::for_nodes(state)));
         }

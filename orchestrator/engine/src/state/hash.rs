@@ -10,7 +10,7 @@ use super::State;
 
 impl State {
     /// Raise it whenever `hash` changes, or the encoding of anything that it covers.
-    pub const HASH_SCHEME: u32 = 9;
+    pub const HASH_SCHEME: u32 = 10;
 
     pub fn hash(&self) -> String {
         let services = self.services().map(|s| {
@@ -65,6 +65,7 @@ impl State {
                 + &of_all(self.preview_policies())
                 + &of_all(self.previews())
                 + &of_all(Some(&self.clocks).filter(|clocks| **clocks != Default::default()).into_iter())
+                + &of_all(Some(&*self.network_settings).filter(|set| **set != Default::default()).into_iter())
                 + &of_all(self.deleted_by.iter())
                 + &of_all(self.deleted_volumes())
                 + &of_all(self.image_checks.by_lookup.iter())

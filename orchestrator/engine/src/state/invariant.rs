@@ -31,6 +31,7 @@ pub fn violations(state: &State) -> Vec<String> {
     removed_members_are_absent(state, &mut found);
     jobs_have_records(state, &mut found);
     only_last_incidents_are_open(state, &mut found);
+    calls_have_callers(state, &mut found);
     dns_records_have_settings(state, &mut found);
     attempts_are_sound(state, &mut found);
     previews_are_confined(state, &mut found);
@@ -107,6 +108,11 @@ fn only_last_incidents_are_open(state: &State, found: &mut Vec<String>) {
             found.push(format!("the incidents of {key} have no service, or an earlier one is open"));
         }
     }
+}
+
+fn calls_have_callers(state: &State, found: &mut Vec<String>) {
+    let orphans = state.alerts.calls.keys().filter(|key| state.service(key).is_none());
+    found.extend(orphans.map(|key| format!("the calls of {key} have no service")));
 }
 
 fn tasks_have_owners(state: &State, found: &mut Vec<String>) {

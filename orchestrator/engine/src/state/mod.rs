@@ -5,6 +5,7 @@
 
 pub(crate) mod addresses;
 mod audit;
+mod calls;
 pub(crate) mod clients;
 mod clocks;
 mod data;
@@ -126,6 +127,7 @@ pub struct State {
     pub(crate) deleted_by: OrdMap<ProjectName, Option<String>>,
     pub(crate) clocks: Clocks,
     pub(crate) image_checks: ImageChecks,
+    pub(crate) network_settings: Arc<crate::model::calls::NetworkSettings>,
     /// By `DeletedVolume::kept_as`.
     pub(crate) deleted_volumes: OrdMap<(String, NodeId), Arc<DeletedVolume>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.

@@ -115,6 +115,8 @@ pub(super) struct StoredState {
     image_checks: ImageChecks,
     #[serde(default, skip_serializing_if = "is_default")]
     deleted_volumes: OrdMap<(String, NodeId), Arc<DeletedVolume>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    network_settings: Arc<crate::model::calls::NetworkSettings>,
 }
 
 impl StoredState {
@@ -131,7 +133,7 @@ macro_rules! with_shared_fields {
             address_cooldowns, clients, next_task, authority, tokens, identities, revoked_nodes, recovery, audit,
             servers, removed_servers, sealing, gateway, settings, removed_nodes, inventories, volume_grants,
             artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews,
-            clocks, lineage, deleted_by, image_checks, deleted_volumes)
+            clocks, lineage, deleted_by, image_checks, deleted_volumes, network_settings)
     };
     ($from:ident, $to:ident { $($own:ident),+ }, $($shared:ident),+) => {
         $to { $($own,)+ $($shared: $from.$shared),+ }

@@ -101,6 +101,7 @@ impl<'a> Search<'a> {
                 Kind::Outage(_) | Kind::Placement | Kind::Release(_) | Kind::Tasks | Kind::Dependency(_) => {
                     return None;
                 }
+                Kind::Call(_) | Kind::LostCall(_) => return None,
             };
             Some((cause, link))
         })

@@ -10,7 +10,8 @@ use orchestrator_engine::state::State;
 
 /// Those that have no such dependency themselves come first, since they can explain the others.
 pub(super) fn down(state: &State, service: &Service, now: Time) -> Vec<Cause> {
-    if service.spec.depends_on.is_empty() || !service.is_active() || counts(state, service).ready == 0 {
+    let needed = dependencies(state, service);
+    if needed.is_empty() || !service.is_active() || counts(state, service).ready == 0 {
         return Vec::new();
     }
     // A request wakes a sleeping service, and a job has no tasks between its runs.
@@ -18,11 +19,13 @@ pub(super) fn down(state: &State, service: &Service, now: Time) -> Vec<Cause> {
         let is_scaled_away = other.replicas() == 0 && !other.is_global() && !other.is_asleep();
         other.spec.job.is_none() && (is_scaled_away || is_down(state, other, now))
     };
-    let needed = dependencies(state, service);
     let down = Vec::from_iter(needed.iter().filter_map(|name| sibling(state, service, name)).filter(is_missing));
-    let is_effect = |one: &Service| down.iter().any(|other| one.spec.depends_on.contains_key(&other.key.service));
+    let is_effect = |one: &Service| {
+        let needed = dependencies(state, one);
+        down.iter().any(|other| needed.contains(&other.key.service))
+    };
     let mut ordered = down.clone();
-    ordered.sort_by_key(|one| is_effect(one));
+    ordered.sort_by_cached_key(|one| is_effect(one));
     let cause =
         |one: &Service| Cause { kind: Kind::Dependency(one.key.service.clone()), evidence: Evidence::Coincidence };
     ordered.into_iter().map(cause).collect()

@@ -1,12 +1,13 @@
 //! The one ranking of the causes of a service's trouble. `ctl why`, alerts and incidents all follow it, and the console
 //! shows their text.
 //!
-//! `tasks`, `requests` and `dependencies` find causes, in any order. `Kind::rank` orders them, and `words` describes them. A new kind
-//! of cause needs a variant, a rank, and a function that finds it.
+//! `tasks`, `requests`, `calls` and `dependencies` find causes, in any order. `Kind::rank` orders them, and `words`
+//! describes them. A new kind of cause needs a variant, a rank, and a function that finds it.
 //!
 //! # Guarantees
 //! An undo is advised only if `blamed_release` names the release: it comes first, and is more than a coincidence.
 
+mod calls;
 mod dependencies;
 mod requests;
 mod tasks;
@@ -16,6 +17,7 @@ use proto_model::id::{NodeId, ServiceName};
 use proto_model::revision::Time;
 
 use super::crashes;
+use orchestrator_engine::model::calls::FailingCall;
 use orchestrator_engine::model::{HostFault, Outage, Service, Task};
 use orchestrator_engine::state::State;
 
@@ -41,10 +43,13 @@ pub enum Kind {
     Placement,
     /// A service was down when the trouble began.
     Outage(Outage),
+    /// A destination outside the project stopped answering when the trouble began.
+    LostCall(FailingCall),
     Release(u64),
+    Call(FailingCall),
     /// Its own tasks fail.
     Tasks,
-    /// A service in its `depends_on` is down now. This alone does not show that it suffers.
+    /// A service that it calls, or has in its `depends_on`, is down now. This alone does not show that it suffers.
     Dependency(ServiceName),
 }
 
@@ -69,6 +74,7 @@ pub fn rank(state: &State, service: &Service, now: Time) -> Vec<Cause> {
         None => of_tasks,
     };
     causes.extend(dependencies::down(state, service, now));
+    calls::add(state, service, incident, &mut causes, now);
     causes
 }
 
@@ -105,9 +111,11 @@ impl Kind {
             Kind::Host(..) | Kind::Disk(_) => 1,
             Kind::Placement => 2,
             Kind::Outage(_) => 3,
-            Kind::Release(_) => 4,
-            Kind::Tasks => 5,
-            Kind::Dependency(_) => 6,
+            Kind::LostCall(_) => 4,
+            Kind::Release(_) => 5,
+            Kind::Call(_) => 6,
+            Kind::Tasks => 7,
+            Kind::Dependency(_) => 8,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use proto_model::revision::Time;
 
-use super::{Cause, with_release};
+use super::{Cause, calls, with_release};
 use crate::counts;
 use orchestrator_engine::model::{Incident, Rollout, Service};
 use orchestrator_engine::outages::{around, merged, time_of};
@@ -19,7 +19,9 @@ pub fn of_incident(state: &State, service: &Service, incident: &Incident, now: T
     let present = incident.ended.is_none().then(|| around(state, service, time_of(state, incident.began), now));
     // Many apps ask their visitors to wait while they set themselves up.
     let release = incident.release.filter(|number| *number > 1 || !incident.latest.has_retry_after);
-    with_release(merged(&incident.outages, present.unwrap_or_default()), release, !incident.is_after_release)
+    let causes =
+        with_release(merged(&incident.outages, present.unwrap_or_default()), release, !incident.is_after_release);
+    calls::before_release(state, service, time_of(state, incident.began), causes)
 }
 
 /// For errors that rose during a rollout of the service's project, at some time since its start.

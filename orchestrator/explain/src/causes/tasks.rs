@@ -5,7 +5,7 @@ use proto_model::id::ProjectName;
 use proto_model::revision::Time;
 use proto_model::task_state::Phase;
 
-use super::{Cause, Kind, blamed_release, ranked, with_release};
+use super::{Cause, Kind, blamed_release, calls, ranked, with_release};
 use crate::{counts, crashes, lost, unplaced};
 use orchestrator_engine::model::{Fault, HostFault, Node, Outage, Service, Task};
 use orchestrator_engine::outages::{around, failure_times, host_fault, merged, noticed_within, time_of};
@@ -53,11 +53,11 @@ pub fn of_rollout(state: &State, service: &Service, now: Time) -> Vec<Cause> {
         (None, None) => return Vec::new(),
     };
     // No other service can make an image fail to arrive.
-    let outages = match Message::of(message) {
-        Message::ImagePull => Vec::new(),
-        _ => merged(&rollout.outages, noticed_within(state, service, at, now, HOST_NOTICED_MS)),
-    };
-    with_release(outages, Some(release), true)
+    if matches!(Message::of(message), Message::ImagePull) {
+        return with_release(Vec::new(), Some(release), true);
+    }
+    let outages = merged(&rollout.outages, noticed_within(state, service, at, now, HOST_NOTICED_MS));
+    calls::before_release(state, service, at, with_release(outages, Some(release), true))
 }
 
 /// The service whose failure has rolled a release back. Released servers have stored it only in the rollback's `cause`.

@@ -16,6 +16,9 @@ pub(crate) const APPLY_AGAIN: &str = "the release may not be at fault. Once that
 
 /// ``when its dependency `db` lost its host n1``, if the cause is an outage.
 pub(crate) fn when(cause: &Cause) -> Option<String> {
+    if let Kind::LostCall(call) = &cause.kind {
+        return Some(format!("when its calls to `{}` began to fail", call.destination));
+    }
     let outage = cause.outage()?;
     Some(match cause.evidence {
         Evidence::Coincidence => format!("when {outage}, {COINCIDENCE}"),

@@ -298,6 +298,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("gone-back-13", super::sample_restores::gone_back()));
     all.extend(of_history("images-13", super::sample_images::history()));
     all.extend(of_history("deleted-13", super::sample_deleted::history()));
+    all.extend(of_history("calls-13", super::sample_calls::history()));
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",

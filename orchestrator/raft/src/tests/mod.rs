@@ -10,6 +10,7 @@ mod one_server;
 mod refusals;
 mod sample;
 mod sample_alerts;
+mod sample_calls;
 mod sample_clones;
 mod sample_commits;
 mod sample_console;

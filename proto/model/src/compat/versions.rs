@@ -166,3 +166,5 @@ pub const WAL_ARCHIVE: u32 = 13;
 pub const IMAGE_UPDATES: u32 = 13;
 /// A deleted volume is set aside for a while, and can be recovered.
 pub const DELETED_VOLUMES: u32 = 13;
+/// State knows which services call each other and which calls fail, and previews and builds from Git are restricted.
+pub const CALLS: u32 = 13;

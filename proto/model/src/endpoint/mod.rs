@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use crate::discovery::{Registration, ServiceDiscovery};
+use crate::egress::EgressPolicy;
 use crate::export::Exports;
 use crate::gateway::GatewayTable;
 use crate::id::{NodeId, ServiceKey, ServiceName, Slot, TaskId};
@@ -48,6 +49,9 @@ pub struct EndpointTable {
     pub gateway: Arc<GatewayTable>,
     #[serde(default, skip_serializing_if = "Exports::is_empty")]
     pub exports: Arc<Exports>,
+    /// Since State version 13.
+    #[serde(default, skip_serializing_if = "EgressPolicy::is_unused")]
+    pub egress: Arc<EgressPolicy>,
 }
 
 impl EndpointTable {

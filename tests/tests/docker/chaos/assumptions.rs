@@ -100,6 +100,7 @@ fn with_nonlocal_bind_the_resolver_answers_no_other_host() {
     other.sh("ip link set wire up; ip addr add 10.88.0.2/24 dev wire; ip addr add 10.88.0.3/24 dev wire");
     let runtime = host.enter(tokio::runtime::Runtime::new).expect("a runtime");
     let config = DnsConfig {
+        lookups: Default::default(),
         address: "10.88.0.1:53".parse().expect("an address"),
         resolvers: Resolvers::Fixed(Vec::new()),
         clients: vec!["10.88.0.2/32".parse().expect("a net")],

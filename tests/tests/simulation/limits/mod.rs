@@ -1,6 +1,7 @@
 //! Every limit of the orchestrator's engine is crossed. A rule in `conventions` fails for one that no test names.
 
 mod batches;
+mod calls;
 mod deleted_volumes;
 mod followers;
 mod histories;

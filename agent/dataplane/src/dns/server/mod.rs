@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::DnsError;
+use super::lookups::Lookups;
 use super::packet::{Step, Transport, respond};
 use super::server_state::{ServerState, first_seed};
 use super::tcp;
@@ -47,6 +48,7 @@ pub struct DnsConfig {
     pub clients: Vec<Cidr>,
     /// Per-client overrides of `resolvers` (Compose `dns:`).
     pub own_servers: watch::Receiver<Arc<OwnServers>>,
+    pub lookups: Arc<Lookups>,
     pub sockets: Sockets,
 }
 
@@ -79,6 +81,7 @@ impl DnsServer {
             clients: config.clients,
             own: address,
             own_servers: config.own_servers,
+            lookups: config.lookups,
             handed_over: config.sockets.handed_over,
         });
         Ok(DnsServer { address, udp, tcp, shared, _registration })
@@ -128,12 +131,16 @@ async fn serve_udp(socket: Arc<UdpSocket>, shared: Arc<ServerState>, tasks: Task
         let step = respond(&shared.zone.borrow(), Some(client), query, Transport::Udp, seed, &mut reply);
         match step {
             Step::Drop => {}
-            Step::Reply => send(&socket, &reply, peer).await,
+            Step::Reply => {
+                shared.lookups.note_own_reply(&shared.zone.borrow(), client, &reply);
+                send(&socket, &reply, peer).await;
+            }
             Step::Forward { limit } => {
                 let (socket, shared, query) = (Arc::clone(&socket), Arc::clone(&shared), query.to_vec());
                 let relay = async move {
                     let own = shared.own_servers(client);
                     let reply = shared.upstreams.ask_for(client, &query, Transport::Udp, limit, &own).await;
+                    shared.lookups.note_reply(&shared.zone.borrow(), client, &reply);
                     send(&socket, &reply, peer).await;
                 };
                 let stop = stop.clone();

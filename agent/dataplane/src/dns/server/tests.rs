@@ -22,6 +22,7 @@ struct Running {
 
 fn config(resolvers: &[SocketAddr]) -> DnsConfig {
     DnsConfig {
+        lookups: Arc::default(),
         address: (Ipv4Addr::LOCALHOST, 0).into(),
         resolvers: Resolvers::Fixed(resolvers.to_vec()),
         clients: Vec::new(),
@@ -310,6 +311,7 @@ async fn a_client_with_resolvers_of_its_own_asks_them_for_what_is_not_ours() {
 #[tokio::test]
 async fn outsiders_are_not_served() {
     let shared = |clients: &[&str]| ServerState {
+        lookups: Arc::default(),
         handed_over: CancellationToken::new(),
         zone: watch::channel(Arc::new(zone())).1,
         upstreams: Upstreams::new(Resolvers::Fixed(Vec::new())),

@@ -11,12 +11,26 @@ pub async fn run(session: &mut Session, args: &ClusterSettingsArgs) -> Result<Ex
     let [lost_after_ms, keep_deleted_ms] = [args.lost_after, args.keep_deleted]
         .map(|time| time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)));
     let (auto_rebalance, image_checks) = (args.auto_rebalance, args.image_checks);
-    let request =
-        v1::ConfigureClusterRequest { request: None, lost_after_ms, auto_rebalance, image_checks, keep_deleted_ms };
+    let [allow_egress, disallow_egress] =
+        [&args.allow_egress, &args.disallow_egress].map(|all| Vec::from_iter(all.iter().map(ToString::to_string)));
+    let has_egress = args.restrict_egress.is_some() || !allow_egress.is_empty() || !disallow_egress.is_empty();
+    let request = v1::ConfigureClusterRequest {
+        request: None,
+        lost_after_ms,
+        auto_rebalance,
+        image_checks,
+        keep_deleted_ms,
+        count_calls: args.count_calls,
+        restrict_egress: args.restrict_egress,
+        allow_egress,
+        disallow_egress,
+    };
     let settings = session.client().await?.call(request).await?;
     let ignored = [
         (image_checks.is_some() && settings.image_checks.is_none(), "image-checks"),
         (keep_deleted_ms.is_some() && settings.keep_deleted_ms.is_none(), "keep-deleted"),
+        (args.count_calls.is_some() && settings.count_calls.is_none(), "count-calls"),
+        (has_egress && settings.count_calls.is_none(), "restrict-egress"),
     ];
     if let Some((_, name)) = ignored.iter().find(|(is_ignored, _)| *is_ignored) {
         let failure = Failure::refused(format!("this cluster is too old for the setting {name}, so it was ignored"));
@@ -26,6 +40,15 @@ pub async fn run(session: &mut Session, args: &ClusterSettingsArgs) -> Result<Ex
     session.terminal.line(&format!("auto-rebalance  {}", settings.auto_rebalance))?;
     session.terminal.line(&format!("image-checks    {}", settings.image_checks.unwrap_or_default()))?;
     session.terminal.line(&format!("keep-deleted    {}", proto::duration::age(settings.keep_deleted_ms())))?;
+    if let Some(count_calls) = settings.count_calls {
+        let restricted =
+            settings.restrict_egress.map_or("only for new sources and previews".to_owned(), |it| it.to_string());
+        let allowed =
+            if settings.allowed_egress.is_empty() { "none".to_owned() } else { settings.allowed_egress.join(" ") };
+        session.terminal.line(&format!("count-calls     {count_calls}"))?;
+        session.terminal.line(&format!("restrict-egress {restricted}"))?;
+        session.terminal.line(&format!("allow-egress    {allowed}"))?;
+    }
     Ok(Exit::Done)
 }
 

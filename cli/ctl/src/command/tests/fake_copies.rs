@@ -125,6 +125,10 @@ impl history_server::History for FakeCopies {
         Err(Status::unimplemented("tested with real servers"))
     }
 
+    async fn get_calls(&self, _: Request<v1::GetCallsRequest>) -> Answer<v1::GetCallsResponse> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn preview_undo(&self, _: Request<v1::PreviewUndoRequest>) -> Answer<v1::PreviewUndoResponse> {
         Err(Status::unimplemented("tested with real servers"))
     }

@@ -122,9 +122,11 @@ fn enable(state: &mut State, parent: &ProjectName, settings: &PreviewSettings, r
         let why = "the previews of pull requests without that label are removed with their data";
         return Err(format!("{why}; to accept that, add --replace"));
     }
+    let is_restricted =
+        earlier.as_ref().map_or(state.version >= proto_model::compat::versions::CALLS, |was| was.is_restricted);
     let (pull_requests, listing_problem) =
         earlier.map(|was| (was.pull_requests.clone(), was.listing_problem.clone())).unwrap_or_default();
-    let policy = PreviewPolicy { settings: settings.clone(), group, pull_requests, listing_problem };
+    let policy = PreviewPolicy { settings: settings.clone(), group, pull_requests, listing_problem, is_restricted };
     state.preview_policies.insert(parent.clone(), Arc::new(policy));
     if is_other {
         remove_all(state, parent, "the domain, login or seed of previews was changed");

@@ -4,6 +4,7 @@
 
 mod across_hosts;
 mod agent_away;
+mod calls;
 mod clustered_software;
 mod dead_answers;
 mod demo;

@@ -1,6 +1,7 @@
 //! Promise: each pull request gets a running copy of its project, which cannot touch production and leaves nothing behind.
 
 mod choices;
+mod egress;
 mod from_ci;
 mod giving_way;
 mod pull_requests;

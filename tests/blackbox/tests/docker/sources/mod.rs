@@ -5,6 +5,7 @@ mod broken_path;
 mod checkout;
 mod console;
 mod data;
+mod egress;
 mod forge;
 mod images;
 mod limits;

@@ -176,7 +176,8 @@ impl CauseWorld {
                 Kind::Placement => Blame::Placement,
                 Kind::Release(_) => Blame::Release,
                 Kind::Disk(_) => Blame::Other,
-                Kind::Dependency(_) => return None,
+                Kind::LostCall(_) => Blame::Other,
+                Kind::Dependency(_) | Kind::Call(_) => return None,
             })
         })
     }

@@ -116,7 +116,10 @@ pub(super) fn load(draw: &Draw<'_>, node: NodeId) -> LoadReport {
             ..ServiceLoad::idle(service.key.clone())
         }
     });
+    let (calls, closed_ports) = super::calls::reported(draw, node);
     LoadReport {
+        calls,
+        closed_ports,
         services: services.collect(),
         wake: Vec::from_iter(draw.maybe(100, || draw.service())),
         routes: responses(draw),

@@ -39,6 +39,7 @@ pub fn capable_node(id: NodeId) -> NodeInfo {
         node::FEATURE_DISCOVERY,
         node::FEATURE_ZONE,
         node::FEATURE_SOURCES,
+        node::FEATURE_CALLS,
         Ability::ContainerKeys.feature(),
         Ability::LaterContainerKeys.feature(),
         Ability::Artifacts.feature(),

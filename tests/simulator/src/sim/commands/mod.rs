@@ -13,6 +13,7 @@
 //! Values that the API checks before it proposes stay within its bounds. Those that agents report have none.
 
 mod agents;
+mod calls;
 mod data;
 mod deleted;
 mod draw;
@@ -65,7 +66,7 @@ const FOLLOWER_STEPS: usize = 24;
 const IMAGE_STEPS: usize = 40;
 const DELETION_STEPS: usize = 30;
 
-const TOPICS: [Topic; 24] = [
+const TOPICS: [Topic; 26] = [
     projects::put,
     projects::put,
     projects::put,
@@ -89,6 +90,8 @@ const TOPICS: [Topic; 24] = [
     leader::job,
     leader::load,
     leader::errors,
+    calls::stored,
+    calls::configure,
     agents::odd_report,
 ];
 

@@ -44,7 +44,7 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
     };
     let (since, present) = (draw.revision(preview.since), draw.state.project(project));
     let change = match (draw.range(0, 19), present) {
-        (0, _) if draw.flip() => PreviewChange::Disable,
+        (0 | 2, _) if draw.flip() => PreviewChange::Disable,
         (0, _) => return enable(draw, parent),
         (1, _) => PreviewChange::Remove(project.clone()),
         (2 | 3, _) => PreviewChange::Reset(if draw.is_odd() { any() } else { project.clone() }),

@@ -103,13 +103,14 @@ pub(super) fn effective(before: &State, command: &Command, outcome: &Outcome, af
             let has_changed = |key: &proto::id::ServiceKey| {
                 before.service(key) != after.service(key)
                     || before.alerts().incidents.get(key) != after.alerts().incidents.get(key)
+                    || before.alerts().calls.get(key) != after.alerts().calls.get(key)
             };
             for (_, step) in steps.iter().filter(|(key, _)| has_changed(key)) {
                 found.push(of(step));
                 match step {
                     LoadStep::Canary { step, .. } => found.push(of(step)),
                     LoadStep::Errors(step) => found.push(of(step)),
-                    LoadStep::Scale { .. } | LoadStep::Limit(_) => {}
+                    LoadStep::Scale { .. } | LoadStep::Limit(_) | LoadStep::Calls(_) => {}
                 }
             }
         }

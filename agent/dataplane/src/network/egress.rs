@@ -1,0 +1,173 @@
+//! The nftables rules that keep previews and builds from Git away from the hosts and from private networks.
+//!
+//! `add_rules` is for previews, in the node's own table. `RestrictedBuilds` has tables of its own, for Docker's default
+//! bridge, on which BuildKit runs its steps. Reasons: docs/decisions/0079-calls-and-egress.md.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::Ipv4Addr;
+
+use proto::egress::{EgressException, blocked_ranges, hosts};
+use proto::endpoint::EndpointTable;
+use proto::id::NodeId;
+
+use super::counters::{self, Flow, OUTGOING, flow_set};
+use super::nftables::{self, Table};
+use super::plan::NetworkPlan;
+use super::routes;
+
+/// The client that the gateway sees for a restricted container, so that no list of private ranges admits or trusts it.
+/// It is the dummy address of RFC 7600.
+pub(super) const RESTRICTED_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
+/// The bit in the mark of a frame from a container that is no build step.
+const EXEMPT_MARK: u32 = 0x8000_0000;
+const REJECT: &str = "meta l4proto tcp reject with tcp reset\nreject with icmpx type admin-prohibited";
+
+fn restricted(plan: &NetworkPlan) -> impl Iterator<Item = Ipv4Addr> {
+    plan.tasks.values().filter(|task| plan.egress.restricted.contains(&task.service.project)).map(|task| task.address)
+}
+
+pub(super) fn add_rules(inet: &mut Table, plan: &NetworkPlan) {
+    if restricted(plan).next().is_none() {
+        return;
+    }
+    inet.set("restricted", "ipv4_addr", restricted(plan));
+    inet.chain("block", None, REJECT);
+    // The node's other chains keep the networks apart.
+    let ranges = [Some(plan.containers()), plan.table.ranges.map(|ranges| ranges.services)];
+    let cluster = String::from_iter(ranges.into_iter().flatten().map(|range| format!("ip daddr {range} accept\n")));
+    let resolver = format!("ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept", plan.network.gateway);
+    restrict(inet, "ip saddr @restricted", &plan.table, &plan.egress.exceptions, [&cluster, &resolver]);
+}
+
+/// Adds the chains for the packets that match `source`. The table needs a chain `block`. `also` has the rules that
+/// accept further packets: forwarded ones, and those for this host.
+fn restrict(
+    inet: &mut Table,
+    source: &str,
+    table: &EndpointTable,
+    exceptions: &BTreeSet<EgressException>,
+    [forwarded, local]: [&str; 2],
+) {
+    inet.set("cluster_hosts", "ipv4_addr", hosts(&table.nodes));
+    let exception = |one: &EgressException| {
+        let port = one.port.map(|port| format!("meta l4proto {{ tcp, udp }} ct original proto-dst {port} "));
+        format!("ct original ip daddr {} {}accept\n", one.range, port.unwrap_or_default())
+    };
+    let allowed = format!("ct direction reply accept\n{}", String::from_iter(exceptions.iter().map(exception)));
+    let ranges = Vec::from_iter(blocked_ranges().map(|range| range.to_string())).join(", ");
+    // Docker translates a port that it publishes before these rules see the packet.
+    let rules = format!(
+        "{allowed}ct original ip daddr @cluster_hosts goto block
+         ip daddr @cluster_hosts goto block
+         {forwarded}
+         ip daddr {{ {ranges} }} goto block
+         ip6 daddr != 2000::/3 goto block"
+    );
+    inet.chain("restricted_forward", None, &rules);
+    inet.chain(
+        "restrict_forward",
+        Some("filter hook forward priority -6"),
+        &format!("{source} goto restricted_forward"),
+    );
+    let mut to_gateway = String::new();
+    let settings = &table.gateway.settings;
+    let ports = BTreeSet::from_iter([settings.http_port, settings.https_port].into_iter().flatten());
+    if !ports.is_empty() && !table.gateway.is_empty() {
+        let ports = Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
+        let is_request = format!("{source} meta nfproto ipv4 tcp dport {{ {ports} }}");
+        // Another node's gateway would see this host as the client.
+        let rule = format!("{is_request} ip daddr @cluster_hosts redirect");
+        inet.chain("to_own_gateway", Some("nat hook prerouting priority -103"), &rule);
+        let rule = format!("{is_request} snat ip to {RESTRICTED_CLIENT}");
+        inet.chain("as_restricted_client", Some("nat hook input priority 90"), &rule);
+        to_gateway = format!("{is_request} accept");
+    }
+    inet.chain("restricted_input", None, &format!("{allowed}{local}\n{to_gateway}\ngoto block"));
+    inet.chain("restrict_input", Some("filter hook input priority -6"), &format!("{source} goto restricted_input"));
+}
+
+/// Until `remove`, all on Docker's default bridge is restricted, except what comes from the exempt ports. Build steps
+/// can send from any address, so only a port identifies a container. All calls block.
+#[derive(Debug)]
+pub struct RestrictedBuilds {
+    node: NodeId,
+    bridge: String,
+    loaded: [Table; 2],
+}
+
+impl RestrictedBuilds {
+    pub fn load(node: NodeId, bridge: &str, table: &EndpointTable, exempt: &BTreeSet<String>) -> io::Result<Self> {
+        if routes::link_named(bridge)?.is_none() {
+            return Err(io::Error::other(format!("Docker's bridge {bridge} is not in the agent's network namespace")));
+        }
+        let loaded = build_tables(node, bridge, table, exempt);
+        nftables::run(&String::from_iter(loaded.iter().map(Table::load)))?;
+        Ok(RestrictedBuilds { node, bridge: bridge.to_owned(), loaded })
+    }
+
+    /// Follows new exceptions and containers, and returns all that was blocked so far. It fails if the rules are gone.
+    pub fn update(&mut self, table: &EndpointTable, exempt: &BTreeSet<String>) -> io::Result<Vec<Flow>> {
+        let wanted = build_tables(self.node, &self.bridge, table, exempt);
+        nftables::update(&wanted, &self.loaded)?;
+        self.loaded = wanted;
+        let blocked = counters::read(&self.loaded[0].name, "blocked")?;
+        Ok(blocked.into_iter().map(|(flow, _)| flow).collect())
+    }
+
+    /// Whether anything is on the bridge that is not exempt, as a step is until it has been killed.
+    pub fn has_steps(bridge: &str, exempt: &BTreeSet<String>) -> io::Result<bool> {
+        let Some(bridge) = routes::link_named(bridge)? else { return Ok(false) };
+        Ok(routes::links()?.iter().any(|link| link.bridge == Some(bridge.index) && !exempt.contains(&link.name)))
+    }
+
+    /// Also for rules that a killed agent has left.
+    pub fn remove(node: NodeId) -> io::Result<()> {
+        nftables::run(&build_table_names(node).map(|table| nftables::removal(&table)).concat())
+    }
+}
+
+fn build_table_names(node: NodeId) -> [String; 2] {
+    ["inet", "bridge"].map(|family| format!("{family} wherry_builds_{node}"))
+}
+
+fn build_tables(node: NodeId, bridge: &str, table: &EndpointTable, exempt: &BTreeSet<String>) -> [Table; 2] {
+    let [mut inet, mut frames] = build_table_names(node).map(Table::new);
+    inet.set("blocked", flow_set!(64, "1h"), [""; 0]);
+    inet.chain("block", None, &format!("meta l4proto {{ tcp, udp }} update @blocked {OUTGOING}\n{REJECT}"));
+    // Steps ask the host's resolvers themselves, and those are often private or at the metadata address.
+    let resolvers = "meta l4proto { tcp, udp } th dport 53 accept";
+    let source = format!("iifname \"{bridge}\" meta mark & {EXEMPT_MARK} == 0");
+    let local = format!("{resolvers}\nicmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} accept");
+    restrict(&mut inet, &source, table, &table.egress.exceptions, [resolvers, &local]);
+    frames.set("exempt", "ifname", exempt);
+    let rule = format!("iifname @exempt meta mark set meta mark | {EXEMPT_MARK}");
+    frames.chain("prerouting", Some("filter hook prerouting priority -300"), &rule);
+    let rules = "ether type arp accept\noifname @exempt iifname != @exempt drop";
+    frames.chain("forward", Some("filter hook forward priority 10"), rules);
+    [inet, frames]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::namespace;
+    use super::*;
+
+    /// No test may send a packet to these addresses, so the rules are read instead.
+    #[test]
+    fn the_kernel_takes_rules_that_block_every_clouds_metadata_service() {
+        let mut table = EndpointTable::default();
+        std::sync::Arc::make_mut(&mut table.egress).exceptions =
+            ["10.0.0.5:3142", "10.1.0.0/16"].map(|text| text.parse().expect("valid")).into();
+        let script = String::from_iter(
+            build_tables(NodeId(1), "docker0", &table, &["veth0".into()].into()).iter().map(Table::load),
+        );
+        let rule = script.lines().find(|line| line.contains("169.254.0.0/16")).expect("a rule");
+        assert!(rule.contains("restricted_forward ip daddr {") && rule.contains("} goto block"), "{rule}");
+        for range in ["168.63.129.16/32", "100.64.0.0/10", "192.0.0.0/24"] {
+            assert!(rule.contains(range), "{range}");
+        }
+        assert!(script.contains("ip6 daddr != 2000::/3 goto block"), "fd00:ec2::254 is not in that range");
+        namespace::in_new(|| nftables::run(&script).expect("the kernel takes it"));
+    }
+}

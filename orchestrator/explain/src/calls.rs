@@ -1,0 +1,120 @@
+//! The words for a call that fails, and for the restriction of egress.
+
+use proto_model::command;
+use proto_model::compat::versions::CALLS;
+use proto_model::finding::{Finding, Level};
+use proto_model::id::ProjectName;
+use proto_model::node::FEATURE_CALLS;
+use proto_model::service_calls::CalleeKind;
+use std::collections::BTreeSet;
+
+use orchestrator_engine::model::Service;
+use orchestrator_engine::model::calls::{CallProblem, FailingCall};
+use orchestrator_engine::outages::{is_down, sibling};
+use orchestrator_engine::state::State;
+
+const NAMES_LISTED: usize = 5;
+
+/// The cause and the next step.
+pub fn describe(state: &State, service: &Service, call: &FailingCall) -> (String, String) {
+    let (to, is_present) = (&call.destination, state.is_present_call(service, call));
+    let [calls, asks] = match is_present {
+        true if state.task(call.task).is_some_and(|task| service.gave_up(task)) => ["it called", "it asked for"],
+        true => ["it calls", "it keeps asking for"],
+        false => ["the update called", "the update asked for"],
+    };
+    let (name, callee) = (&to.name, call.sibling().and_then(|name| sibling(state, service, &name)));
+    let of_callee = callee.map(|callee| format!("see `{}`", command!("ctl why {}", callee.key)));
+    let check = || of_callee.clone().unwrap_or_else(|| format!("check that `{to}` is the right address, and is up"));
+    let is_callee_down = callee.is_some_and(|callee| is_present && is_down(state, callee, state.clock()));
+    match &call.problem {
+        CallProblem::OtherNetwork(other) => (
+            format!(
+                "{} `{to}`, but `{other}` is on another network",
+                if to.kind == CalleeKind::Unresolved { asks } else { calls }
+            ),
+            format!("give `{}` and `{other}` a common entry in `networks`", service.key.service),
+        ),
+        CallProblem::NoSuchName(Some(nearest)) => (
+            format!("{asks} `{name}`, but there is no such service; did you mean `{nearest}`?"),
+            format!("correct the name to `{nearest}`"),
+        ),
+        CallProblem::NoSuchName(None) if name.contains('.') => {
+            (format!("{asks} `{name}`, which does not resolve"), "check that name, if the service needs it".to_owned())
+        }
+        CallProblem::NoSuchName(None) => (
+            format!("{asks} `{name}`, but no service on its networks has that name"),
+            format!("correct the name, or add a service `{name}`"),
+        ),
+        CallProblem::Blocked(address) => {
+            (format!("{calls} `{to}`, which previews may not reach"), proto_model::egress::remedy(*address, to.port))
+        }
+        _ if is_callee_down && callee.is_some_and(Service::is_stopped) => {
+            (format!("{calls} `{to}`, but `{name}` is stopped"), check())
+        }
+        _ if is_callee_down => (format!("{calls} `{to}`, but `{name}` is down"), check()),
+        CallProblem::ClosedPort(listening) => {
+            let (instead, next) = instead(name, to.port, listening);
+            (format!("{calls} `{to}`, where nothing listens; {instead}"), next.unwrap_or_else(check))
+        }
+        CallProblem::Refused => (format!("{calls} `{to}`, which refuses the connection"), check()),
+        CallProblem::Unanswered => (format!("{calls} `{to}`, which does not answer"), check()),
+    }
+}
+
+fn instead(name: &str, port: u16, listening: &[String]) -> (String, Option<String>) {
+    match listening {
+        [] => (format!("`{name}` listens on no TCP port"), None),
+        [first, ..] if first.ends_with(&format!(":{port}")) => (
+            format!("`{name}` listens on {first}, which only its own container can reach"),
+            Some(format!("make `{name}` listen on 0.0.0.0")),
+        ),
+        _ => (
+            format!("`{name}` listens on {}", listening.join(", ")),
+            Some(format!("call the port on which `{name}` listens inside its container, not a published one")),
+        ),
+    }
+}
+
+/// For a snapshot: the call that most likely explains a failure, or nothing.
+pub fn summary(state: &State, service: &Service) -> String {
+    let first = state.failing_calls(service).next().map(|call| (call, describe(state, service, call)));
+    match first {
+        Some((FailingCall { problem: CallProblem::Blocked(_), .. }, (cause, next))) => format!("{cause}; {next}"),
+        Some((_, (cause, _))) => cause,
+        None => String::new(),
+    }
+}
+
+/// The nodes whose agents neither count calls nor restrict previews.
+pub fn old_nodes(state: &State) -> Vec<String> {
+    let old = state.nodes().filter(|node| node.is_up() && !node.info.features.contains(FEATURE_CALLS));
+    old.map(|node| node.info.hostname.clone()).collect()
+}
+
+/// For `ctl doctor`: the previews and builds that reach more than the internet, although no admin has chosen that.
+pub fn finding(state: &State) -> Option<Finding> {
+    let list = |names: Vec<String>| {
+        let more =
+            names.len().checked_sub(NAMES_LISTED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+        names[..names.len().min(NAMES_LISTED)].join(", ") + &more.unwrap_or_default()
+    };
+    let old = Vec::from_iter(BTreeSet::from_iter(state.unrestricted_by_age()).into_iter().map(ProjectName::to_string));
+    if state.version() >= CALLS && !old.is_empty() {
+        let text = format!(
+            "the builds or previews of {} can reach the hosts' ports, private networks and a cloud's metadata service",
+            list(old)
+        );
+        let remedy = "run `ctl cluster settings --restrict-egress true`, with --allow-egress for a private package \
+                      mirror, or set it to false";
+        return Some(Finding::new("egress", Level::Warning, text).remedy(remedy));
+    }
+    let lacking = state.nodes().filter(|node| !node.info.features.contains(FEATURE_CALLS));
+    let exposed = lacking
+        .filter(|node| state.tasks_on(node.info.id).any(|task| state.is_restricted_preview(&task.service.project)));
+    let exposed = Vec::from_iter(exposed.map(|node| node.info.hostname.clone()));
+    (!exposed.is_empty()).then(|| {
+        let text = format!("the previews on {} are not restricted, because the agent is too old", list(exposed));
+        Finding::new("egress", Level::Warning, text).remedy("run `ctl cluster upgrade`")
+    })
+}

@@ -1,0 +1,56 @@
+//! A build from Git reaches only the internet, unless an admin allows more. Other containers on its bridge stay free.
+
+use std::net::Ipv4Addr;
+
+use tests_blackbox::docker::IMAGE;
+use tests_blackbox::docker::cluster::{Cluster, SWITCH};
+use tests_blackbox::docker::engine_kind::EngineKind;
+use tests_blackbox::docker::gitea::Gitea;
+use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::gateway::site::assert_has;
+
+use super::untrusted::{compose, plain, sync};
+use super::{add, hinted, until_logged};
+
+/// The switch stands in for it. No test may send to a real metadata address.
+const INTERNET: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
+const PORT: u16 = 7000;
+
+#[test]
+fn a_build_reaches_a_private_mirror_only_after_the_hinted_command() {
+    let mut cluster = Cluster::wired_with(&[EngineKind::Classic]);
+    cluster.hosts[0].allow = "cluster";
+    cluster.hosts[0].engine.add_default_bridge();
+    let gitea = Gitea::start(&cluster);
+    let cluster = cluster.started();
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    cluster.switch.sh(&format!("ip addr add {INTERNET}/32 dev switch"));
+    [INTERNET, SWITCH].into_iter().for_each(|address| cluster.switch.serve("switch", (address, PORT)));
+    host.net.serve("host", (Ipv4Addr::UNSPECIFIED, PORT));
+    host.net.sh("ip link show docker0");
+    let call = |address: Ipv4Addr| format!("timeout 1 nc {address} {PORT} | grep .");
+    let build = |step: &str| compose(&format!("build: {{dockerfile_inline: \"FROM {IMAGE}\\nRUN {step}\"}}"));
+    shop.push(&[("compose.yaml", &plain(""))]);
+    add(host, &gitea, &shop, "");
+    host.ok("ctl source logs shop --follow");
+
+    let said = sync(host, &shop, &build(&format!("{} && {}", call(INTERNET), call(SWITCH))), 1);
+    let said = Vec::from_iter(said.split_whitespace()).join(" ");
+    assert_has(&said, &[&format!("a build on the node called {SWITCH}:{PORT}, which builds from Git may not reach")]);
+    host.ok(&hinted(&said, "--allow-egress"));
+    let own = Cluster::address(0);
+    assert_has(
+        &sync(host, &shop, &build(&format!("{} && ! {} && sleep 2", call(SWITCH), call(own))), 0),
+        &[&format!("{own}:{PORT}")],
+    );
+
+    host.engine.docker(&["run", "-d", "--name", "free", "--entrypoint", "sleep", IMAGE, "1d"]);
+    shop.push(&[("compose.yaml", &build(&format!("echo waits; until {}; do sleep 0.2; done", call(own))))]);
+    host.ok("ctl source sync shop --no-wait");
+    until_logged(host, "shop", "waits");
+    let is_restricted = || host.net.sh("nft list tables").contains("wherry_builds");
+    eventually("the build is restricted", is_restricted);
+    host.engine.docker(&["exec", "free", "sh", "-c", &call(own)]);
+    host.ok(&format!("ctl cluster settings --allow-egress {own}; ctl source logs shop --follow"));
+    eventually("the rules are gone", || !is_restricted());
+}
