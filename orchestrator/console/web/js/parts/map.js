@@ -1,4 +1,5 @@
-// The map of a project: routes and ports lead to services, which use volumes and networks. It never draws tasks.
+// The map of a project: routes and ports lead to services, which make calls and use volumes and networks. It never
+// draws tasks.
 //
 // Boxes are links in a grid with rows of equal height, so the lines between them need no measuring.
 
@@ -8,6 +9,7 @@ import { count, fullName } from "../core/format.js";
 import { findNode, toneOf, worstFirst } from "../data/states.js";
 import { icon } from "../ui/icons.js";
 import { aside, state } from "../ui/text.js";
+import { callBoxes } from "./calls.js";
 import { lastRun } from "./runs.js";
 
 const BOXES_IN_COLUMN_MAX = 24;
@@ -19,12 +21,19 @@ const BOXES_IN_COLUMN_MAX = 24;
  * @property {string} note
  * @property {string} state Empty if it has none.
  * @property {string} [href]
+ * @property {string} [id] If its name is not unique.
+ * @property {string} [title]
  * @property {number[]} links The rows of the services that it is connected to.
  */
 /** @typedef {Box & {row: number}} PlacedBox */
 
-/** @param {Api.Snapshot} snapshot @param {string} project @param {Api.RouteStatus[]} allRoutes */
-export function projectMap(snapshot, project, allRoutes) {
+/**
+ * @param {Api.Snapshot} snapshot
+ * @param {string} project
+ * @param {Api.RouteStatus[]} allRoutes
+ * @param {Api.CallEdge[]} calls
+ */
+export function projectMap(snapshot, project, allRoutes, calls) {
   const routes = allRoutes.filter(({ service }) => service.project === project);
   const all = snapshot.services.filter(({ key, one_off }) => key.project === project && !one_off);
   const routed = new Set(routes.map(({ service }) => service.service));
@@ -34,7 +43,10 @@ export function projectMap(snapshot, project, allRoutes) {
   const services = all.filter((service) => chosen.has(service)).sort((one, other) => rank(one) - rank(other));
 
   const entrances = [...routeBoxes(routes, services), ...services.flatMap(portBoxes)];
-  const resources = [...volumeBoxes(snapshot, project, services), ...networkBoxes(services)];
+  // Where the column is cut, the many destinations of a crawler go first.
+  const called = Object.groupBy(callBoxes(calls, services), ({ kind }) => kind);
+  const stored = [...volumeBoxes(snapshot, project, services), ...networkBoxes(services)];
+  const resources = [...(called.service ?? []), ...stored, ...(called.external ?? [])];
   const [left, right] = [place(entrances), place(resources)];
   const rows = Math.max(services.length, ...[...left, ...right].map(({ row }) => row + 1), 1);
   const isCut = [all, entrances, resources].some(({ length }) => length > BOXES_IN_COLUMN_MAX);
@@ -46,7 +58,7 @@ export function projectMap(snapshot, project, allRoutes) {
       wires(left, rows, 0),
       column("Services", services.map(serviceBox)),
       wires(right, rows, 1),
-      column("Volumes and networks", right),
+      column("Calls, volumes and networks", right),
     ),
     isCut && aside(`A column shows at most ${BOXES_IN_COLUMN_MAX} items, and prefers those with problems.`),
   ];
@@ -143,10 +155,10 @@ function column(title, boxes) {
   const items = boxes.map((box) =>
     h(
       "li",
-      { key: `${box.kind} ${box.name}`, style: { "--row": box.row + 1 } },
+      { key: `${box.kind} ${box.id ?? box.name}`, style: { "--row": box.row + 1 } },
       h(
         box.href ? "a.box" : "div.box",
-        { href: box.href, class: box.state && toneOf(box.state), title: box.name },
+        { href: box.href, class: box.state && toneOf(box.state), title: box.title ?? box.name },
         icon(box.kind),
         h("strong.clip", box.name),
         h("small.clip", box.note),

@@ -5,6 +5,7 @@ import { h } from "../core/dom.js";
 import { gateway, problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { servicesOf, worstFirst } from "../data/states.js";
+import { callLimits, failingCalls } from "../parts/calls.js";
 import { projectUsage } from "../parts/disks.js";
 import { projectFrame } from "../parts/frame.js";
 import { projectMap } from "../parts/map.js";
@@ -25,6 +26,7 @@ export function open(page) {
   const releases = query("Console/GetReleases", { project, limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
   const sources = query("Sources/GetSources", { project }, signal, { everyMs: 30_000 });
   const previews = query("Previews/GetPreviews", { project }, signal, { everyMs: 30_000 });
+  const calls = query("History/GetCalls", { project }, signal, { everyMs: 3000 });
   const usage = projectUsage(project, signal);
   return (snapshot) =>
     projectFrame(snapshot, page, () => {
@@ -40,7 +42,12 @@ export function open(page) {
           section("Updates", [updates.slice(0, UPDATES_MAX).map(rolloutCard), more > 0 && aside(`and ${more} more`)]),
         sources.value?.sources.map(sourceSection),
         previews.value && previewsOf(project, previews.value),
-        section("Map", [loaded(gateway, () => undefined), projectMap(snapshot, project, gateway.value?.routes ?? [])]),
+        section("Map", [
+          loaded(gateway, () => undefined),
+          calls.value && failingCalls(calls.value),
+          projectMap(snapshot, project, gateway.value?.routes ?? [], calls.value?.calls ?? []),
+          loaded(calls, callLimits),
+        ]),
         usage(),
         section("Recent releases", loaded(releases, recentReleases)),
       ];

@@ -20,7 +20,7 @@ const SIMULATED_NODES: u64 = 24;
 #[test]
 fn a_browser_shows_and_steers_three_hosts() {
     if std::env::var_os("WHERRY_CONSOLE_FIGURES").is_none() {
-        return on_three_hosts("--ignore=figures --ignore=sources --ignore=verdicts --ignore=databases");
+        return on_three_hosts("--ignore=figures --ignore=sources --ignore=verdicts --ignore=databases --ignore=calls");
     }
     on_three_hosts("figures/test_real_hosts.py");
     on_simulated_hosts("figures/test_many_tasks.py");
@@ -29,6 +29,11 @@ fn a_browser_shows_and_steers_three_hosts() {
 #[test]
 fn ctl_and_the_overview_name_real_problems_and_no_others() {
     on_three_hosts("verdicts");
+}
+
+#[test]
+fn the_map_has_the_shops_calls_and_ctl_and_the_browser_name_those_that_fail() {
+    on_these_hosts(Cluster::for_failover(3, Engines::Mixed), "calls", &[]);
 }
 
 #[test]
