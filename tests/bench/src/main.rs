@@ -5,6 +5,7 @@
 
 mod api;
 mod awake;
+mod calls;
 mod engine;
 mod fleet;
 mod flood;
@@ -36,10 +37,11 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "flood", "writes", "restart", "replicas", "names", "network",
-    "rules", "routes", "awake", "shipping", "idle", "peers",
+    "rules", "routes", "calls", "awake", "shipping", "idle", "peers",
 ];
 /// These only drive and observe other processes, so an unoptimised `bench` can measure a release build.
-const OBSERVING: &[&str] = &["peers", "idle", "restart", "replicas", "names", "awake", "shipping", "network", "fleet"];
+const OBSERVING: &[&str] =
+    &["peers", "idle", "restart", "replicas", "names", "awake", "shipping", "network", "calls", "fleet"];
 
 fn main() -> ExitCode {
     // The other processes of the part `flood`.
@@ -70,10 +72,11 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // `api`, `awake`, `flood` and `routes` compare the program with itself, `network` is mostly the kernel, and `replicas`
+    // `api`, `awake`, `flood`, `routes` and `calls` compare the program with itself, `network` is mostly the kernel, and `replicas`
     // mostly Docker: a debug build tells something.
-    let is_ratio =
-        parts.iter().all(|part| ["api", "awake", "flood", "routes", "network", "replicas"].contains(&part.as_str()));
+    let is_ratio = parts
+        .iter()
+        .all(|part| ["api", "awake", "flood", "routes", "calls", "network", "replicas"].contains(&part.as_str()));
     let only_observes = parts.iter().all(|part| OBSERVING.contains(&part.as_str()));
     if let Some(program) = std::env::var_os("WHERRY_PROGRAM").filter(|_| only_observes) {
         println!("measuring {}", program.display());
@@ -130,6 +133,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "network" => network::run(report),
         "rules" => many_services::run(report),
         "routes" => return routes::run(report),
+        "calls" => return calls::run(report),
         "awake" => awake::run(report),
         "replicas" => replicas::run(report),
         "peers" => peers::run(report),
