@@ -18,7 +18,9 @@ const NAMES_LISTED: usize = 5;
 /// The cause and the next step.
 pub fn describe(state: &State, service: &Service, call: &FailingCall) -> (String, String) {
     let (to, is_present) = (&call.destination, state.is_present_call(service, call));
+    let has_failed_rollback = service.rollout.as_ref().is_some_and(|it| it.back.is_some() && !it.is_done());
     let [calls, asks] = match is_present {
+        true if has_failed_rollback => ["the restored version called", "the restored version asked for"],
         true if state.task(call.task).is_some_and(|task| service.gave_up(task)) => ["it called", "it asked for"],
         true => ["it calls", "it keeps asking for"],
         false => ["the update called", "the update asked for"],
@@ -69,16 +71,28 @@ fn instead(name: &str, port: u16, listening: &[String]) -> (String, Option<Strin
             format!("`{name}` listens on {first}, which only its own container can reach"),
             Some(format!("make `{name}` listen on 0.0.0.0")),
         ),
+        // Only a place on loopback has an address.
+        _ if listening.iter().all(|place| place.contains(':')) => (
+            format!("`{name}` listens on {}, which only its own container can reach", listening.join(", ")),
+            Some(format!("make `{name}` listen on 0.0.0.0, and call its port")),
+        ),
         _ => (
             format!("`{name}` listens on {}", listening.join(", ")),
-            Some(format!("call the port on which `{name}` listens inside its container, not a published one")),
+            Some(format!("call a port on which `{name}` listens")),
         ),
     }
 }
 
+/// Those of a rolled-back update come first: its failure is what is reported, also if the restored version fails too.
+pub(crate) fn in_order<'a>(state: &'a State, service: &'a Service) -> Vec<&'a FailingCall> {
+    let mut all = Vec::from_iter(state.failing_calls(service));
+    all.sort_by_key(|call| (!call.is_needed(), state.is_present_call(service, call)));
+    all
+}
+
 /// For a snapshot: the call that most likely explains a failure, or nothing.
 pub fn summary(state: &State, service: &Service) -> String {
-    let first = state.failing_calls(service).next().map(|call| (call, describe(state, service, call)));
+    let first = in_order(state, service).into_iter().next().map(|call| (call, describe(state, service, call)));
     match first {
         Some((FailingCall { problem: CallProblem::Blocked(_), .. }, (cause, next))) => format!("{cause}; {next}"),
         Some((_, (cause, _))) => cause,

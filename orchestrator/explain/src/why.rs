@@ -110,11 +110,13 @@ fn add_calls(told: &mut Explanation, state: &State, service: &Service, causes: &
         if Some(cause) != first || cause.evidence == causes::Evidence::Coincidence {
             let is_blocked = matches!(call.problem, CallProblem::Blocked(_));
             told.detail.push(if is_blocked { format!("{text}; {next}") } else { text });
-        } else if told.next == Next::Nothing && state.is_present_call(service, call) {
+        } else if !state.is_present_call(service, call) {
+            told.cause = format!("{}; {text}", told.cause);
+        } else if told.next == Next::Nothing {
             (told.cause, told.next) = (text, next.into());
         } else {
             told.detail.insert(0, std::mem::replace(&mut told.cause, text));
-            told.next = if told.next == Next::Nothing { next.into() } else { format!("{next}; {}", told.next).into() };
+            told.next = format!("{next}; {}", told.next).into();
         }
     }
 }

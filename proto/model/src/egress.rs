@@ -103,8 +103,13 @@ impl FromStr for EgressException {
     fn from_str(text: &str) -> Result<EgressException, String> {
         let wrong = || "expected an IPv4 address or range with an optional port, such as 10.0.0.5:3142 or 10.1.0.0/16";
         let (range, port) = match text.split_once(':') {
-            Some((range, port)) => (range, Some(port.parse::<std::num::NonZeroU16>().map_err(|_| wrong())?.get())),
-            None => (text, None),
+            Some((range, port)) if !port.contains(':') && !range.is_empty() => {
+                let port = port
+                    .parse::<std::num::NonZeroU16>()
+                    .map_err(|_| "expected one port from 1 to 65535 after the colon")?;
+                (range, Some(port.get()))
+            }
+            _ => (text, None),
         };
         let range = match range.contains('/') {
             true => range.parse::<Cidr>().map_err(|error| error.to_string())?,

@@ -140,7 +140,7 @@ pub enum Command {
     PortForward(PortForwardArgs),
     /// Run a job now, or run a one-off command with a service's settings
     Run(RunArgs),
-    /// Show the resource usage of tasks or nodes, or requests by path
+    /// Show resource usage, requests by path, or calls between services
     #[command(alias = "stats")]
     Top(TopArgs),
     /// Restart services by replacing their containers, as in an update

@@ -196,7 +196,7 @@ async fn measure_calls(
     let key = named.as_ref().map(|named| &named.key);
     let mut answer = client.call(v1::GetCallsRequest { project: project(key, scope, snapshot)? }).await?;
     if let Some(key) = key {
-        let is_callee = |to: &v1::Destination| to.kind() == v1::CalleeKind::Service && to.name == key.service;
+        let is_callee = |to: &v1::Destination| to.kind() != v1::CalleeKind::Outside && to.name == key.service;
         answer
             .calls
             .retain(|edge| edge.caller.as_ref() == Some(key) || edge.destination.as_ref().is_some_and(is_callee));

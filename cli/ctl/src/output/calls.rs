@@ -1,7 +1,7 @@
 //! The rows of `ctl top calls`. Pure.
 
 use proto::duration::age;
-use proto::service_calls::Destination;
+use proto::service_calls::{CalleeKind, Destination};
 use proto::v1;
 use serde::Serialize;
 
@@ -9,8 +9,8 @@ use super::table::{Cell, Table};
 use super::{size, style};
 use crate::name::full;
 
-/// A few readings.
-const IDLE_AFTER_MS: u64 = 15_000;
+/// Two readings.
+const IDLE_AFTER_MS: u64 = 10_000;
 
 /// An item of a `CallList`.
 #[derive(Debug, Serialize)]
@@ -55,8 +55,8 @@ impl CallRow {
 
     fn status(&self) -> Cell {
         match self.problem.as_str() {
-            "" if self.kind == proto::service_calls::CalleeKind::Unresolved.as_str() => "does not resolve".into(),
             "" if self.idle_ms > IDLE_AFTER_MS => format!("idle for {}", age(self.idle_ms)).into(),
+            "" if self.kind == CalleeKind::Unresolved.as_str() => "does not resolve".into(),
             "" if self.received_bytes == 0 && self.refused > 0 => "not accepted".into(),
             "" if self.received_bytes == 0 => "no reply".into(),
             "" => "active".into(),

@@ -128,6 +128,7 @@ impl Observer {
         let scaled = self.autoscalers.get(key).zip(service.spec.scale.as_ref());
         let mut lines = scaled.map(|(own, scale)| own.describe(state, service, scale, now)).unwrap_or_default();
         lines.extend(self.canaries.get(key).zip(service.open_canary()).and_then(|(own, c)| own.describe(c, now)));
+        lines.extend(self.calls.describe(state, service, now));
         lines
     }
 }

@@ -37,11 +37,13 @@ pub(super) fn add(state: &State, service: &Service, incident: Option<&Incident>,
     let failing = || state.tasks_of(&service.key).filter(|task| task.is_wanted() && has_failing_tasks(causes));
     let began = failing().filter_map(|task| Some(failure_times(state, task, now)?.0)).min().or(incident);
     let has_own_cause = failing().any(|task| task.status.oom_killed || task.is_stopped_from_outside());
-    // A rollback explains a service only while nothing else is wrong with it.
+    // A finished rollback is among the causes only while nothing else is wrong.
     let undone = service.rollout.as_ref().and_then(|rollout| rollout.back.as_ref()).map(|back| Kind::Release(back.of));
-    let is_about_rollback =
-        !has_failing_tasks(causes) && causes.iter().any(|cause| Some(&cause.kind) == undone.as_ref());
-    for call in state.failing_calls(service).filter(|call| is_about_rollback || state.is_present_call(service, call)) {
+    let is_about_rollback = causes.iter().any(|cause| Some(&cause.kind) == undone.as_ref());
+    for call in crate::calls::in_order(state, service)
+        .into_iter()
+        .filter(|call| is_about_rollback || state.is_present_call(service, call))
+    {
         let names_callee = |cause: &Cause| match &cause.kind {
             Kind::Outage(outage) => outage.is_ongoing && call.sibling().as_ref() == Some(&outage.service),
             Kind::Awaited(name) | Kind::Dependency(name) => call.sibling().as_ref() == Some(name),

@@ -3,6 +3,7 @@
 use orchestrator::engine::command::Omitted;
 use orchestrator::engine::git::previews::{link, unannounced};
 use orchestrator::engine::git::sources::stopped_service;
+use orchestrator::engine::model::calls::NetworkChange;
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings, PullRequestMarks};
 use orchestrator::engine::model::source::SourceChange;
@@ -536,4 +537,48 @@ fn the_name_of_a_deleted_seed_is_not_free_for_another_team() {
     assert!(cluster.state.is_withheld_from(&name("staging"), "operator/bob"));
     cluster.accept(of("shop", PreviewChange::Disable));
     assert!(!cluster.state.is_withheld_from(&name("staging"), "operator/bob"));
+}
+
+#[test]
+fn sources_and_previews_from_state_12_keep_their_access_until_an_admin_decides() {
+    let mut cluster = Cluster::of_version(12);
+    cluster.add_nodes(1..=1);
+    cluster.accept(put(with_data("shop")));
+    cluster.follow_forge();
+    cluster.accept(enable("shop", preview_settings(2)));
+    cluster.accept(Command::RaiseVersion { to: 13 });
+    cluster.accept(enable("shop", preview_settings(3)));
+    cluster.accept(enable("wiki", preview_settings(3)));
+    ["shop-demo", "wiki-demo"].into_iter().for_each(|preview| drop(cluster.accept(open(preview))));
+    let restricted =
+        |cluster: &Cluster| ["shop", "shop-demo", "wiki-demo"].map(|it| cluster.state.restricts_egress(&name(it)));
+    assert_eq!(restricted(&cluster), [false, false, true]);
+    assert!(explain::calls::finding(&cluster.state).expect("it is offered").message.contains("previews of shop can"));
+
+    for choice in [false, true] {
+        let change = Box::new(NetworkChange { restrict_egress: Some(choice), ..NetworkChange::default() });
+        cluster.accept(Command::ConfigureNetwork { change });
+        assert_eq!((restricted(&cluster), explain::calls::finding(&cluster.state)), ([choice; 3], None));
+    }
+    assert_eq!(
+        cluster.state.egress_policy().restricted,
+        [name("shop-demo"), name("wiki-demo")].into(),
+        "not production"
+    );
+}
+
+#[test]
+fn a_preview_is_restricted_until_it_is_gone_and_runs_on_no_older_agent() {
+    let mut cluster = Cluster::with_previews(preview_settings(1));
+    let mut info = (*cluster.state.node(NodeId(1)).expect("it has joined").info).clone();
+    info.features.remove(proto::node::FEATURE_CALLS);
+    cluster.accept(Command::RegisterNode { info: info.clone() });
+    cluster.deploy(with_data(DEMO));
+    assert_eq!(cluster.present()[0], ["shop"]);
+    info.features.insert(proto::node::FEATURE_CALLS.to_owned());
+    cluster.accept(Command::RegisterNode { info });
+    cluster.run();
+    assert_eq!(cluster.present()[0], ["shop", DEMO]);
+    cluster.accept(of("shop", PreviewChange::Disable));
+    assert!(cluster.state.egress_policy().restricted.contains(&name(DEMO)));
 }

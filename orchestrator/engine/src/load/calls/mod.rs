@@ -252,6 +252,21 @@ impl CallWatch {
         });
     }
 
+    /// For `ctl why`: the names like a service's that it keeps asking for, although that counts as no failure.
+    pub(super) fn describe(&self, state: &State, service: &Service, now: Time) -> Vec<String> {
+        let names =
+            self.callers.get(&service.key).into_iter().flat_map(|caller| caller.of_kind(CalleeKind::Unresolved));
+        let asked = names.filter(|(to, edge)| {
+            let is_named = state.failing_calls(service).any(|call| call.destination == **to);
+            !is_named && !to.name.contains('.') && edge.readings > 1 && now.since_ms(edge.last_seen) <= MISTAKE_LASTS_MS
+        });
+        let asked = asked.filter(|(to, _)| !to.name.parse().is_ok_and(|name| sibling(state, service, &name).is_some()));
+        let line = |(to, _): (&Destination, _)| {
+            format!("it keeps asking for `{to}`, but no service on its networks has that name")
+        };
+        asked.take(FAILING_CALLS_KEPT).map(line).collect()
+    }
+
     pub(super) fn map(&self, state: &State, is_shown: impl Fn(&ProjectName) -> bool, now: Time) -> CallMap {
         let covered = self.began.map_or(0, |at| now.since_ms(at));
         let mut map = CallMap { period_ms: covered.min(PERIOD_MS - 60_000 + now.0 % 60_000), ..CallMap::default() };
@@ -296,6 +311,7 @@ fn is_remembered(edge: &Edge, at: Context<'_>) -> bool {
         _ if is_to_service && at.callee().is_none() => return false,
         (true, true) if is_to_service => CALLEE_LASTS_MS,
         (false, false) => MISTAKE_LASTS_MS,
+        (true, false) => PERIOD_MS - 60_000,
         _ => EDGE_LASTS_MS,
     };
     at.now.since_ms(edge.last_seen) <= lasts
