@@ -200,6 +200,10 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
                 command!("ctl rollout undo {}", name)
             )
         }
+        // The previous version is the one that fails now.
+        RolloutState::Failed { .. } if rollout.back.is_some() => {
+            "the agents keep retrying; correct the app or its Compose file and apply again".to_owned()
+        }
         RolloutState::Failed { .. } => {
             format!(
                 "the agents keep retrying; correct the app or its Compose file and apply again. To return to the \
