@@ -12,6 +12,7 @@ mod restriction;
 use proto::id::NodeId;
 use proto::v1;
 use shipping::engine::Engine;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,29 @@ pub struct BuildSlot {
     has_cache: watch::Sender<bool>,
     /// When a build last ran on a full disk.
     full_at: watch::Sender<Option<Instant>>,
+    pub builders: Builders,
+}
+
+/// The projects that have had a connection to this node's BuildKit since the slot was last taken.
+#[derive(Debug, Default)]
+pub struct Builders(proto::sync::Mutex<BTreeSet<Arc<str>>>);
+
+impl Builders {
+    /// The connection holds the result.
+    pub fn enter(&self, project: &str) -> Arc<str> {
+        let mut all = self.0.lock();
+        let entry = all.get(project).cloned().unwrap_or_else(|| project.into());
+        all.insert(Arc::clone(&entry));
+        entry
+    }
+
+    fn forget_ended(&self) {
+        self.0.lock().retain(|entry| Arc::strong_count(entry) > 1);
+    }
+
+    pub fn has_other_than(&self, project: &str) -> bool {
+        self.0.lock().iter().any(|other| **other != *project)
+    }
 }
 
 /// Dropping it cleans up in the background, and then frees the slot.
@@ -68,7 +92,8 @@ impl BuildSlot {
     pub fn new(node: NodeId, data_dir: &Path, limits: BuildLimits) -> BuildSlot {
         let ledger = data_dir.join("build-cache");
         let has_cache = watch::Sender::new(lists_records(&ledger));
-        BuildSlot { node, ledger, limits, turns: Arc::default(), has_cache, full_at: watch::Sender::new(None) }
+        let (turns, full_at, builders) = Default::default();
+        BuildSlot { node, ledger, limits, turns, has_cache, full_at, builders }
     }
 
     pub fn has_filled_disk_since(&self, then: Instant) -> bool {
@@ -139,6 +164,7 @@ impl BuildSlot {
     /// Waits for the slot. Where builds cannot be limited they still take turns, and the answer says why.
     pub async fn take(self: Arc<Self>, engine: Engine, docker_dir: Option<PathBuf>) -> (v1::BuildSlot, Turn) {
         let (turn, (ended, end)) = (Arc::clone(&self.turns).lock_owned().await, oneshot::channel());
+        self.builders.forget_ended();
         let (mut ledger, mut slot) = (None, v1::BuildSlot::default());
         let prepared = async {
             require_docker_23(&engine).await?;

@@ -33,8 +33,9 @@ impl Streams {
     ) -> Result<(), StreamError> {
         self.require_builds().await?;
         if build.slot {
-            return self.hold_build_slot(build.restricted, inputs, outputs).await;
+            return self.hold_build_slot(&build, inputs, outputs).await;
         }
+        let _building = self.build_slot.builders.enter(&build.project);
         let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
         let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;
         outputs.send(Output::Ready(v1::StreamReady::default())).await?;
@@ -61,7 +62,7 @@ impl Streams {
     /// The client has the slot until it closes the stream.
     async fn hold_build_slot(
         &self,
-        is_restricted: bool,
+        build: &v1::BuildAction,
         inputs: &mut Inputs,
         outputs: &Outputs,
     ) -> Result<(), StreamError> {
@@ -70,7 +71,7 @@ impl Streams {
         let (slot, turn) = self.build_slot.clone().take(self.engine()?, self.runtime.data_dir().await).await;
         let late = || problem(format!("the build has not finished within {} minutes", SLOT_HELD_MAX.as_secs() / 60));
         let held = async { tokio::time::timeout(SLOT_HELD_MAX, inputs.discard()).await.map_err(|_| late())? };
-        if !is_restricted {
+        if !build.restricted {
             outputs.send(Output::BuildSlot(slot)).await?;
             return held.await;
         }
@@ -80,7 +81,9 @@ impl Streams {
         let naming = async {
             loop {
                 let blocked = next_blocked(&mut blocked).await?;
-                if !blocked.is_empty() {
+                // The rules cannot tell whose step they have blocked, and no project may learn what another one calls.
+                let is_shared = self.build_slot.builders.has_other_than(&build.project);
+                if !blocked.is_empty() && !is_shared {
                     outputs.send(Output::BuildSlot(v1::BuildSlot { blocked, ..Default::default() })).await?;
                 }
             }

@@ -10,7 +10,7 @@ use tests_blackbox::docker::quorum::eventually;
 use tests_blackbox::gateway::site::assert_has;
 
 use super::untrusted::{compose, plain, sync};
-use super::{add, hinted, until_logged};
+use super::{add, hinted, until_logged, warnings};
 
 /// The switch stands in for it. No test may send to a real metadata address.
 const INTERNET: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
@@ -45,12 +45,17 @@ fn a_build_reaches_a_private_mirror_only_after_the_hinted_command() {
     );
 
     host.engine.docker(&["run", "-d", "--name", "free", "--entrypoint", "sleep", IMAGE, "1d"]);
-    shop.push(&[("compose.yaml", &build(&format!("echo waits; until {}; do sleep 0.2; done", call(own))))]);
+    shop.push(&[("compose.yaml", &build(&format!("until {}; do sleep 0.2; done; sleep 1", call(own))))]);
     host.ok("ctl source sync shop --no-wait");
-    until_logged(host, "shop", "waits");
+    until_logged(host, "shop", "Connection refused");
     let is_restricted = || host.net.sh("nft list tables").contains("wherry_builds");
     eventually("the build is restricted", is_restricted);
     host.engine.docker(&["exec", "free", "sh", "-c", &call(own)]);
-    host.ok(&format!("ctl cluster settings --allow-egress {own}; ctl source logs shop --follow"));
+    let other = format!("services: {{app: {{build: {{dockerfile_inline: \"FROM {IMAGE}\\nRUN nc {SWITCH} 7001\"}}}}}}");
+    host.write("other.yaml", &other);
+    host.refuses("DOCKER_HOST=unix:///nonexistent ctl apply -p other -f other.yaml", "Connection refused");
+    let log = host.ok(&format!("ctl cluster settings --allow-egress {own}; ctl source logs shop --follow"));
+    let log = log + &warnings(host, "shop");
+    assert!(!log.contains("7001"), "another project's call: {log}");
     eventually("the rules are gone", || !is_restricted());
 }
