@@ -15,7 +15,7 @@ use tests::docker::until_true;
 
 use crate::report::{Report, Values};
 
-const ROUNDS: usize = 61;
+const ROUNDS: usize = 181;
 const EACH: Duration = Duration::from_millis(300);
 const IDLE_SERVICES: usize = 8;
 const IDLE_FOR: Duration = Duration::from_secs(30);
