@@ -3,7 +3,6 @@
 use proto_model::command;
 use proto_model::compat::versions::CALLS;
 use proto_model::finding::{Finding, Level};
-use proto_model::id::ProjectName;
 use proto_model::node::FEATURE_CALLS;
 use proto_model::service_calls::CalleeKind;
 use std::collections::BTreeSet;
@@ -12,6 +11,7 @@ use orchestrator_engine::model::Service;
 use orchestrator_engine::model::calls::{CallProblem, FailingCall};
 use orchestrator_engine::outages::{is_down, sibling};
 use orchestrator_engine::state::State;
+use orchestrator_engine::words::first_few;
 
 const NAMES_LISTED: usize = 5;
 
@@ -108,16 +108,11 @@ pub fn old_nodes(state: &State) -> Vec<String> {
 
 /// For `ctl doctor`: the previews and builds that reach more than the internet, although no admin has chosen that.
 pub fn finding(state: &State) -> Option<Finding> {
-    let list = |names: Vec<String>| {
-        let more =
-            names.len().checked_sub(NAMES_LISTED).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
-        names[..names.len().min(NAMES_LISTED)].join(", ") + &more.unwrap_or_default()
-    };
-    let old = Vec::from_iter(BTreeSet::from_iter(state.unrestricted_by_age()).into_iter().map(ProjectName::to_string));
+    let old = BTreeSet::from_iter(state.unrestricted_by_age());
     if state.version() >= CALLS && !old.is_empty() {
         let text = format!(
             "the builds or previews of {} can reach the hosts' ports, private networks and a cloud's metadata service",
-            list(old)
+            first_few(old, NAMES_LISTED)
         );
         let remedy = "run `ctl cluster settings --restrict-egress true`, with --allow-egress for a private package \
                       mirror, or set it to false";
@@ -128,7 +123,10 @@ pub fn finding(state: &State) -> Option<Finding> {
         .filter(|node| state.tasks_on(node.info.id).any(|task| state.is_restricted_preview(&task.service.project)));
     let exposed = Vec::from_iter(exposed.map(|node| node.info.hostname.clone()));
     (!exposed.is_empty()).then(|| {
-        let text = format!("the previews on {} are not restricted, because the agent is too old", list(exposed));
+        let text = format!(
+            "the previews on {} are not restricted, because the agent is too old",
+            first_few(exposed, NAMES_LISTED)
+        );
         Finding::new("egress", Level::Warning, text).remedy("run `ctl cluster upgrade`")
     })
 }

@@ -15,13 +15,13 @@ use super::counters::{self, Flow, OUTGOING, flow_set};
 use super::nftables::{self, Table};
 use super::plan::NetworkPlan;
 use super::routes;
+use super::ruleset::REJECT;
 
 /// The client that the gateway sees for a restricted container, so that no list of private ranges admits or trusts it.
 /// It is the dummy address of RFC 7600.
 pub(super) const RESTRICTED_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 /// The bit in the mark of a frame from a container that is no build step.
 const EXEMPT_MARK: u32 = 0x8000_0000;
-const REJECT: &str = "meta l4proto tcp reject with tcp reset\nreject with icmpx type admin-prohibited";
 
 fn restricted(plan: &NetworkPlan) -> impl Iterator<Item = Ipv4Addr> {
     plan.tasks.values().filter(|task| plan.egress.restricted.contains(&task.service.project)).map(|task| task.address)
@@ -40,8 +40,8 @@ pub(super) fn add_rules(inet: &mut Table, plan: &NetworkPlan) {
     restrict(inet, "ip saddr @restricted", &plan.table, &plan.egress.exceptions, [&cluster, &resolver]);
 }
 
-/// Adds the chains for the packets that match `source`. The table needs a chain `block`. `also` has the rules that
-/// accept further packets: forwarded ones, and those for this host.
+/// Adds the chains for the packets that match `source`. The table needs a chain `block`. `forwarded` and `local`
+/// are rules that accept further packets: those that the host forwards, and those for the host itself.
 fn restrict(
     inet: &mut Table,
     source: &str,

@@ -26,6 +26,8 @@ use crate::dns::zone::Zone;
 /// Marks replies that are addressed to a client of a published port, but belong to the forwarder's socket.
 pub(super) const FORWARDER_MARK: u32 = 0x5800_0000;
 
+/// The rules that refuse a packet, so that its sender fails at once.
+pub(super) const REJECT: &str = "meta l4proto tcp reject with tcp reset\nreject with icmpx type admin-prohibited";
 /// How the name begins of the table that only counts.
 pub(super) const CALLS_TABLE_PREFIX: &str = "wherry_calls";
 
@@ -263,7 +265,7 @@ fn filter_packets(table: &mut Table, plan: &NetworkPlan, policy: &Policy<'_>, br
     table.map("ingress", "ipv4_addr : verdict", ingress);
     table.set("internal", "ipv4_addr", &policy.internal);
     table.set("changing", "ipv4_addr", &plan.changing);
-    table.chain("refuse", None, "meta l4proto tcp reject with tcp reset\nreject with icmpx type admin-prohibited");
+    table.chain("refuse", None, REJECT);
 
     // A reset with sequence number 0 answers a SYN. Conntrack forgets the connection on seeing it, so the client's next
     // SYN is balanced anew. Another node's NAT is not seen here, so all its tasks count.
