@@ -24,7 +24,7 @@ const FOREIGN: &[&str] = &[
     "--mount=", "--from", "dockerfile parse error", "unknown ",
     // restic.
     "NO_CONFIG", "NO_BUCKET", "no such file", "does not exist", "LOCKED", "wrong password",
-    "wrong password or no key found", " returned error, retrying after ", "restic ",
+    "wrong password or no key found", " returned error, retrying after ", "restic ", "--no-lock",
     // PostgreSQL's messages in a replay, and its history of timelines.
     "consistent recovery state reached at ", "recovery stopping before ", "no recovery target specified",
     r#"1: half_dropped = \""#,

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::program::Program;
-use super::retries::{Outage, Retries};
+use super::retries::{Outage, Retries, awaits_removed_snapshot};
 use crate::copies::step::{CopyError, Result, problem, unless_cancelled};
 use crate::copies::storage::{Mirror, Storage, create_dir};
 
@@ -39,6 +39,8 @@ const RESERVED: [&str; 4] = ["PATH", "LD_", "RESTIC_PASSWORD", "RESTIC_REPOSITOR
 pub const LOCKED: &str = "already locked";
 /// Newer versions retry for a quarter of an hour after this.
 pub const NO_BUCKET: &str = "bucket does not exist";
+/// A storage that keeps listing a file that it does not have is left to restic's own retries.
+const RESTARTS_MAX: u32 = 5;
 
 /// How S3 refuses an access key or its secret. restic retries that until it times out.
 const WRONG_KEYS: [&str; 4] = [
@@ -85,6 +87,8 @@ pub struct Outcome {
     pub output: Vec<u8>,
     /// Without secrets.
     pub failure: Option<String>,
+    /// It was stopped because a snapshot that it had listed was removed.
+    must_restart: bool,
 }
 
 impl Restic {
@@ -117,14 +121,20 @@ impl Restic {
 
     /// Returns the standard output.
     pub async fn run(&self, words: &[&str], options: Options<'_>) -> Result<Vec<u8>> {
-        let Outcome { output, failure } = self.attempt(words, options).await?;
+        let Outcome { output, failure, .. } = self.attempt(words, options).await?;
         failure.map_or(Ok(output), |why| Err(problem(why)))
     }
 
     pub async fn attempt(&self, words: &[&str], options: Options<'_>) -> Result<Outcome> {
-        let begun = Instant::now();
+        let (begun, mut restarts) = (Instant::now(), 0);
         loop {
-            let outcome = Box::pin(self.run_once(words, options)).await?;
+            // Only a command without a lock can run beside `forget`, and those change nothing.
+            let may_restart = restarts < RESTARTS_MAX && words.contains(&"--no-lock");
+            let outcome = Box::pin(self.run_once(words, options, may_restart)).await?;
+            if outcome.must_restart {
+                restarts += 1;
+                continue;
+            }
             let is_locked = outcome.failure.as_ref().is_some_and(|why| why.contains(LOCKED));
             if !is_locked || begun.elapsed() >= options.lock_patience {
                 return Ok(outcome);
@@ -135,7 +145,7 @@ impl Restic {
         }
     }
 
-    async fn run_once(&self, words: &[&str], options: Options<'_>) -> Result<Outcome> {
+    async fn run_once(&self, words: &[&str], options: Options<'_>, may_restart: bool) -> Result<Outcome> {
         let mut child = unless_cancelled(&self.cancel, self.spawn(words, options.dir)).await??;
         let (Some(pid), Some(mut stdout), Some(mut stderr)) = (child.id(), child.stdout.take(), child.stderr.take())
         else {
@@ -143,9 +153,10 @@ impl Restic {
         };
         // If memory runs out, the kernel should kill restic rather than a service.
         let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "900");
-        let (mut output, mut said) = (Vec::new(), VecDeque::new());
+        let (mut output, mut said, mut must_restart) = (Vec::new(), VecDeque::new(), false);
         let exited = async {
-            tokio::try_join!(read_output(&mut stdout, &mut output), self.read_errors(&mut stderr, &mut said))?;
+            let errors = self.read_errors(&mut stderr, &mut said, may_restart.then_some(&mut must_restart));
+            tokio::try_join!(read_output(&mut stdout, &mut output), errors)?;
             let status = child.wait().await?;
             if status.success() { Ok(()) } else { Err(problem(format!("failed ({status})"))) }
         };
@@ -157,7 +168,7 @@ impl Restic {
         interrupt(&mut child).await;
         match ended {
             Err(CopyError::Cancelled) => Err(CopyError::Cancelled),
-            other => Ok(Outcome { output, failure: other.err().map(|why| message(&why, said.into())) }),
+            other => Ok(Outcome { output, failure: other.err().map(|why| message(&why, said.into())), must_restart }),
         }
     }
 
@@ -181,8 +192,13 @@ impl Restic {
         let _ = self.leader.try_send(Output::Stderr(warning.into()).into());
     }
 
-    /// Keeps the last lines.
-    async fn read_errors(&self, from: impl AsyncRead + Unpin, said: &mut VecDeque<String>) -> Result<()> {
+    /// Keeps the last lines. Without `must_restart`, restic is left to wait for a snapshot that was removed.
+    async fn read_errors(
+        &self,
+        from: impl AsyncRead + Unpin,
+        said: &mut VecDeque<String>,
+        must_restart: Option<&mut bool>,
+    ) -> Result<()> {
         let (mut from, mut bytes, mut retries) = (BufReader::new(from), Vec::new(), Retries::default());
         while (&mut from).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes).await? > 0 {
             let text = redacted(plain_text(&std::mem::take(&mut bytes)), &self.repository);
@@ -192,6 +208,12 @@ impl Restic {
                     "cannot sign in, because the storage refuses the access key or its secret; check \
                      AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
                 ));
+            }
+            if awaits_removed_snapshot(&text)
+                && let Some(must_restart) = must_restart
+            {
+                *must_restart = true;
+                return Err(problem("met a snapshot that was being removed"));
             }
             match retries.note(&text, Instant::now()).filter(|_| !text.contains(NO_BUCKET)) {
                 Some(Outage::Begins(cause)) => {

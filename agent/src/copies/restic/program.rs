@@ -12,7 +12,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Program {
-    file: PathBuf,
+    pub file: PathBuf,
     pub version: Version,
 }
 

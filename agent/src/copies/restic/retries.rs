@@ -10,6 +10,8 @@ const DOWN_AFTER: Duration = Duration::from_secs(45);
 const DOWN_AFTER_FAILURES: u32 = 4;
 /// A request that has not failed again for so long has succeeded.
 const FORGET_AFTER: Duration = Duration::from_secs(180);
+/// What a directory, SFTP, a REST server, S3, Google's storage and Azure say about a missing file.
+const MISSING: [&str; 5] = ["no such file", "does not exist", "doesn't exist", "(404)", "NotFound"];
 
 #[derive(Debug, Default)]
 pub struct Retries(BTreeMap<String, Failures>);
@@ -31,7 +33,7 @@ pub enum Outage<'a> {
 impl Retries {
     /// Takes a line of restic's error output.
     pub fn note<'a>(&mut self, line: &'a str, now: Instant) -> Option<Outage<'a>> {
-        let (request, rest) = line.split_once(" returned error, retrying after ")?;
+        let (request, rest) = retried(line)?;
         self.0.retain(|_, failures| now - failures.last < FORGET_AFTER);
         let is_first = self.0.is_empty();
         let failures = self.0.entry(request.to_owned()).or_insert(Failures { first: now, last: now, count: 0 });
@@ -41,6 +43,19 @@ impl Retries {
         }
         (failures.count >= DOWN_AFTER_FAILURES && now - failures.first >= DOWN_AFTER).then_some(Outage::Lasts)
     }
+}
+
+/// The request that restic will repeat, and the delay with the error.
+fn retried(line: &str) -> Option<(&str, &str)> {
+    line.split_once(" returned error, retrying after ")
+}
+
+/// Whether restic has listed a snapshot that was removed before it could read it. Version 0.14 tries for 90 s.
+pub fn awaits_removed_snapshot(line: &str) -> bool {
+    retried(line).is_some_and(|(request, rest)| {
+        let has = |phrase: &&str| rest.split_once(": ").is_some_and(|(_, cause)| cause.contains(phrase));
+        request.starts_with("Load(<snapshot/") && MISSING.iter().any(has)
+    })
 }
 
 #[cfg(test)]

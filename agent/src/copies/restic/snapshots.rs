@@ -153,7 +153,7 @@ async fn save(
     words.push("--");
     words.extend(names.iter().map(String::as_str));
     let options = Options { dir: Some(dir), lock_patience, ..Options::default() };
-    let Outcome { output, failure } = restic.attempt(&words, options).await?;
+    let Outcome { output, failure, .. } = restic.attempt(&words, options).await?;
     let summary = parse::<Summary>(&output);
     let Some(why) = failure else { return summary };
     // With exit code 3, restic has saved a snapshot that lacks files. Nobody should restore that.

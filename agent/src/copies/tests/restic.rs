@@ -95,6 +95,27 @@ async fn a_backup_replaces_older_ones_of_its_series_and_is_restored() {
 }
 
 #[tokio::test]
+async fn a_listing_starts_again_when_a_snapshot_is_removed_under_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    run(dir, Command::Init(true)).await.unwrap();
+    // The first run of restic lists this link, and cannot read it.
+    let removed = dir.join("repository/snapshots").join("ab".repeat(32));
+    std::os::unix::fs::symlink("gone", &removed).unwrap();
+    let (location, wrapper) = (dir.join("repository").display().to_string(), dir.join("restic"));
+    let script = format!("#!/bin/sh\nmkdir \"$0.ran\" 2>/dev/null || rm {}\nexec restic \"$@\"\n", removed.display());
+    // Written by another process: a file that this one has open may be inherited by a fork, and is then busy.
+    let write = ["-c", "printf %s \"$1\" >\"$0\" && chmod +x \"$0\""];
+    assert!(std::process::Command::new("sh").args(write).arg(&wrapper).arg(script).status().unwrap().success());
+    let repository = Repository { location, password: "sesame".into(), ..Default::default() };
+    let ((leader, mut warnings), cancel) = (tokio::sync::mpsc::channel(1), CancellationToken::new());
+    let mut restic = Restic::new(&storage_in(dir), repository, LIMITS, leader, &cancel).await.unwrap();
+    restic.program.file = wrapper;
+    restic.run(&["snapshots", "--no-lock", "--json"], restic.quick()).await.unwrap();
+    assert_eq!(warnings.try_recv().ok(), None, "restic has waited for the storage");
+}
+
+#[tokio::test]
 async fn a_snapshot_from_the_future_takes_no_place_of_the_retention() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
