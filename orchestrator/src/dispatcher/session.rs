@@ -461,11 +461,11 @@ impl Session {
             }
             FromAgent::Load(report) => {
                 let state = self.dispatcher.state.borrow().clone();
-                self.dispatcher.load.report(
-                    &state,
-                    self.node,
-                    report.try_into().map_err(|_| "the agent sent a malformed load report")?,
-                );
+                // Containers decide much of what it holds, and must not be able to end their node's session.
+                match report.try_into() {
+                    Ok(report) => self.dispatcher.load.report(&state, self.node, report),
+                    Err(error) => tracing::warn!(node = %self.node, %error, "ignored a malformed load report"),
+                }
                 return Ok(());
             }
             FromAgent::Images(answers) => {

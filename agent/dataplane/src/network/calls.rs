@@ -113,7 +113,8 @@ impl CallCounter {
         let before =
             std::mem::replace(&mut self.refusals, counters::read(&table.name, "refusing")?.into_iter().collect());
         let changed = self.refusals.iter().filter(|(flow, counter)| before.get(flow) != Some(counter));
-        Ok(changed.map(|(flow, _)| (flow.address, flow.port)).collect())
+        // A client whose setting is empty dials port 0, which no report can hold.
+        Ok(changed.map(|(flow, _)| (flow.address, flow.port)).filter(|(_, port)| *port != 0).collect())
     }
 }
 
