@@ -107,10 +107,8 @@ async fn exchange(
         let mut lines = BufReader::new(incoming).lines();
         while let Some(text) = lines.next_line().await? {
             let mut told: Option<DataplaneStatus> = serde_json::from_str(&text)?;
-            if let (Some(old), Some(plan)) = (told.as_mut().filter(|it| !it.restricts_egress), &*latest.borrow()) {
-                // Its rules would not restrict these tasks, so they must not start.
-                let is_free = |task: &LocalTask| !plan.egress.restricted.contains(&task.service.project);
-                old.tasks.retain(|id| plan.tasks.get(id).is_none_or(is_free));
+            if let (Some(told), Some(plan)) = (&mut told, &*latest.borrow()) {
+                hold_back_unrestricted(told, plan);
             }
             publish(status, told);
         }
@@ -119,6 +117,14 @@ async fn exchange(
     tokio::select! {
         ended = send => ended,
         ended = receive => ended,
+    }
+}
+
+/// A data plane of version 0.4.0 may outlive a failed handover. It would not restrict previews, so they must not start.
+fn hold_back_unrestricted(status: &mut DataplaneStatus, plan: &NetworkPlan) {
+    let is_free = |task: &LocalTask| !plan.egress.restricted.contains(&task.service.project);
+    if !status.restricts_egress {
+        status.tasks.retain(|id| plan.tasks.get(id).is_none_or(is_free));
     }
 }
 
@@ -192,4 +198,30 @@ async fn ask_within(agent_dir: &Path, request: &ControlRequest, limit: Duration)
     let (mut stream, mut text) = (send(agent_dir, request).await?, String::new());
     timeout(limit, stream.read_to_string(&mut text)).await??;
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::assignment::NodeNetwork;
+    use proto::id::TaskId;
+
+    use super::*;
+
+    #[test]
+    fn a_preview_does_not_start_under_a_data_plane_that_cannot_restrict_it() {
+        let network = NodeNetwork { subnet: [10, 210, 0, 0].into(), prefix: 24, gateway: [10, 210, 0, 1].into() };
+        let mut plan = NetworkPlan::empty(network);
+        for (id, service) in [(1, "shop/web"), (2, "shop-pr-1/web")] {
+            let (service, address) = (service.parse().unwrap(), [10, 210, 0, 1 + id].into());
+            plan.tasks.insert(TaskId(id.into()), LocalTask { service, address, resolvers: vec![], can_spoof: false });
+        }
+        Arc::make_mut(&mut plan.egress).restricted.insert("shop-pr-1".parse().unwrap());
+        let may_start = |line: &str| {
+            let mut status: DataplaneStatus = serde_json::from_str(line).unwrap();
+            hold_back_unrestricted(&mut status, &plan);
+            Vec::from_iter(status.tasks)
+        };
+        assert_eq!(may_start(r#"{"tasks": [1, 2]}"#), [TaskId(1)]);
+        assert_eq!(may_start(r#"{"tasks": [1, 2], "restricts_egress": true}"#), [TaskId(1), TaskId(2)]);
+    }
 }

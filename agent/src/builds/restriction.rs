@@ -1,6 +1,7 @@
 //! Restricts the egress of build steps for as long as a Git source has the slot, and finds out what they were refused.
 //!
-//! Steps run on Docker's default bridge, but are no containers. The containers on that bridge stay free.
+//! Steps run on Docker's default bridge, but are no containers. The containers on that bridge stay free, and so
+//! does all that was on it before the build, such as a network card or a virtual machine.
 //! An agent that stops during a build leaves the rules, and removes them at its next start.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ struct Restriction {
     tables: watch::Receiver<Arc<EndpointTable>>,
     /// The port and the address of each container, by the id of its endpoint, which changes with each start.
     ports: BTreeMap<String, (String, String)>,
+    earlier_ports: BTreeSet<String>,
 }
 
 pub fn restrict(node: NodeId, engine: Engine, tables: watch::Receiver<Arc<EndpointTable>>, turn: Turn) -> Blocked {
@@ -40,7 +42,8 @@ pub fn restrict(node: NodeId, engine: Engine, tables: watch::Receiver<Arc<Endpoi
     tokio::spawn(async move {
         match engine.default_bridge().await {
             Ok(Some(bridge)) => {
-                let restriction = Restriction { engine, bridge: bridge.interface, tables, ports: BTreeMap::new() };
+                let (ports, earlier_ports) = Default::default();
+                let restriction = Restriction { engine, bridge: bridge.interface, tables, ports, earlier_ports };
                 Box::pin(restriction.hold(node, &sender)).await;
             }
             // Without a default bridge, steps have no network.
@@ -65,6 +68,8 @@ impl Restriction {
 
     /// Returns when nobody listens any more. It fails if another program has removed the rules.
     async fn keep_up(&mut self, node: NodeId, sender: &mpsc::Sender<io::Result<Vec<String>>>) -> io::Result<()> {
+        let bridge = self.bridge.clone();
+        self.earlier_ports = spawn_blocking(move || RestrictedBuilds::ports(&bridge)).await??;
         let (exempt, bridge, table) = (self.exempt().await, self.bridge.clone(), self.tables.borrow().clone());
         let mut rules = spawn_blocking(move || RestrictedBuilds::load(node, &bridge, &table, &exempt)).await??;
         let (mut told, mut news) = (BTreeSet::new(), Vec::new());
@@ -85,7 +90,9 @@ impl Restriction {
     async fn until_steps_have_ended(&mut self) {
         loop {
             let (exempt, bridge) = (self.exempt().await, self.bridge.clone());
-            if let Ok(Ok(false)) = spawn_blocking(move || RestrictedBuilds::has_steps(&bridge, &exempt)).await {
+            if let Ok(Ok(ports)) = spawn_blocking(move || RestrictedBuilds::ports(&bridge)).await
+                && ports.is_subset(&exempt)
+            {
                 return;
             }
             sleep(LOOK_EVERY).await;
@@ -106,6 +113,6 @@ impl Restriction {
                 }
             }
         }
-        self.ports.values().map(|(port, _)| port.clone()).collect()
+        self.ports.values().map(|(port, _)| port).chain(&self.earlier_ports).cloned().collect()
     }
 }

@@ -75,6 +75,9 @@ pub fn hosts(nodes: &[OverlayNode]) -> impl Iterator<Item = Ipv4Addr> {
         .copied()
 }
 
+/// That of most clouds.
+pub const METADATA_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
+
 /// Whether a cloud hands out the host's credentials there.
 pub fn is_metadata(address: Ipv4Addr) -> bool {
     address.is_link_local() || matches!(address.octets(), [168, 63, 129, 16] | [100, 100, 100, 200] | [192, 0, 0, 192])
@@ -88,7 +91,8 @@ pub fn remedy(address: Ipv4Addr, port: u16) -> String {
             .to_owned();
     }
     let exception = EgressException { range: Cidr::host(address), port: Some(port) };
-    format!("to allow it, an admin can run `{}`", crate::command!("ctl cluster settings --allow-egress {}", exception))
+    let allow = crate::command!("ctl cluster settings --allow-egress {}", exception);
+    format!("to allow it for all previews and builds, an admin can run `{allow}`")
 }
 
 impl EgressException {
@@ -111,9 +115,11 @@ impl FromStr for EgressException {
             }
             _ => (text, None),
         };
-        let range = match range.contains('/') {
-            true => range.parse::<Cidr>().map_err(|error| error.to_string())?,
-            false => Cidr::host(range.parse().map_err(|_| wrong())?),
+        let range = match range.split_once('/') {
+            Some((address, _)) if address.parse::<Ipv4Addr>().is_ok() => {
+                range.parse::<Cidr>().map_err(|error| error.to_string())?
+            }
+            _ => Cidr::host(range.parse().map_err(|_| wrong())?),
         };
         Ok(EgressException { range, port })
     }
@@ -155,6 +161,7 @@ mod tests {
         for text in ["mirror:80", "10.0.0.5:0", "10.0.0.5:", "10.0.0.5/8", "10.0.0.5:65536", "::1", ""] {
             assert!(text.parse::<EgressException>().is_err(), "{text}");
         }
+        assert!("http://10.0.0.5:3142".parse::<EgressException>().unwrap_err().contains("such as 10.0.0.5:3142"));
         let policy = EgressPolicy { exceptions: ["10.0.0.5:3142".parse().unwrap()].into(), ..Default::default() };
         let blocks = |address: &str, port| policy.blocks(&[], address.parse().unwrap(), port);
         assert!(!blocks("10.0.0.5", 3142) && !blocks("203.0.113.7", 443));

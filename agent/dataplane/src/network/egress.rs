@@ -27,34 +27,39 @@ fn restricted(plan: &NetworkPlan) -> impl Iterator<Item = Ipv4Addr> {
     plan.tasks.values().filter(|task| plan.egress.restricted.contains(&task.service.project)).map(|task| task.address)
 }
 
-pub(super) fn add_rules(inet: &mut Table, plan: &NetworkPlan) {
+pub(super) fn add_rules(inet: &mut Table, plan: &NetworkPlan, bridge: &str) {
     if restricted(plan).next().is_none() {
         return;
     }
     inet.set("restricted", "ipv4_addr", restricted(plan));
     inet.chain("block", None, REJECT);
-    // The node's other chains keep the networks apart.
+    // The node's other chains keep the networks apart. A subnet that no node has would take the default route.
     let ranges = [Some(plan.containers()), plan.table.ranges.map(|ranges| ranges.services)];
-    let cluster = String::from_iter(ranges.into_iter().flatten().map(|range| format!("ip daddr {range} accept\n")));
+    let accept = |range| format!("oifname \"{bridge}\" ip daddr {range} accept\n");
+    let cluster = String::from_iter(ranges.into_iter().flatten().map(accept));
     let resolver = format!("ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept", plan.network.gateway);
-    restrict(inet, "ip saddr @restricted", &plan.table, &plan.egress.exceptions, [&cluster, &resolver]);
+    restrict(inet, "ip saddr @restricted", &plan.table, &plan.egress.exceptions, ["", &cluster, &resolver]);
 }
 
-/// Adds the chains for the packets that match `source`. The table needs a chain `block`. `forwarded` and `local`
-/// are rules that accept further packets: those that the host forwards, and those for the host itself.
+/// Adds the chains for the packets that match `source`. The table needs a chain `block`. Further packets are accepted
+/// by three lists of rules: `anywhere` also for the cluster's hosts, `forwarded` for others, and `local` for this host.
 fn restrict(
     inet: &mut Table,
     source: &str,
     table: &EndpointTable,
     exceptions: &BTreeSet<EgressException>,
-    [forwarded, local]: [&str; 2],
+    [anywhere, forwarded, local]: [&str; 3],
 ) {
     inet.set("cluster_hosts", "ipv4_addr", hosts(&table.nodes));
-    let exception = |one: &EgressException| {
-        let port = one.port.map(|port| format!("meta l4proto {{ tcp, udp }} ct original proto-dst {port} "));
-        format!("ct original ip daddr {} {}accept\n", one.range, port.unwrap_or_default())
+    let exception = |EgressException { range, port }: &EgressException| match port {
+        // With a set of protocols, `nft list ruleset` prints the port in a form that it cannot load again.
+        Some(port) => ["tcp", "udp"]
+            .map(|it| format!("ct original ip daddr {range} meta l4proto {it} ct original proto-dst {port} accept\n"))
+            .concat(),
+        None => format!("ct original ip daddr {range} accept\n"),
     };
-    let allowed = format!("ct direction reply accept\n{}", String::from_iter(exceptions.iter().map(exception)));
+    let exceptions = String::from_iter(exceptions.iter().map(exception));
+    let allowed = format!("ct direction reply accept\n{anywhere}\n{exceptions}");
     let ranges = Vec::from_iter(blocked_ranges().map(|range| range.to_string())).join(", ");
     // Docker translates a port that it publishes before these rules see the packet.
     let rules = format!(
@@ -115,10 +120,14 @@ impl RestrictedBuilds {
         Ok(blocked.into_iter().map(|(flow, _)| flow).collect())
     }
 
-    /// Whether anything is on the bridge that is not exempt, as a step is until it has been killed.
-    pub fn has_steps(bridge: &str, exempt: &BTreeSet<String>) -> io::Result<bool> {
-        let Some(bridge) = routes::link_named(bridge)? else { return Ok(false) };
-        Ok(routes::links()?.iter().any(|link| link.bridge == Some(bridge.index) && !exempt.contains(&link.name)))
+    /// The names of the bridge's ports. A step has one until it has been killed.
+    pub fn ports(bridge: &str) -> io::Result<BTreeSet<String>> {
+        let Some(bridge) = routes::link_named(bridge)? else { return Ok(BTreeSet::new()) };
+        Ok(routes::links()?
+            .into_iter()
+            .filter(|link| link.bridge == Some(bridge.index))
+            .map(|link| link.name)
+            .collect())
     }
 
     /// Also for rules that a killed agent has left.
@@ -138,8 +147,8 @@ fn build_tables(node: NodeId, bridge: &str, table: &EndpointTable, exempt: &BTre
     // Steps ask the host's resolvers themselves, and those are often private or at the metadata address.
     let resolvers = "meta l4proto { tcp, udp } th dport 53 accept";
     let source = format!("iifname \"{bridge}\" meta mark & {EXEMPT_MARK} == 0");
-    let local = format!("{resolvers}\nicmpv6 type {{ nd-neighbor-solicit, nd-neighbor-advert }} accept");
-    restrict(&mut inet, &source, table, &table.egress.exceptions, [resolvers, &local]);
+    let local = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept";
+    restrict(&mut inet, &source, table, &table.egress.exceptions, [resolvers, "", local]);
     frames.set("exempt", "ifname", exempt);
     let rule = format!("iifname @exempt meta mark set meta mark | {EXEMPT_MARK}");
     frames.chain("prerouting", Some("filter hook prerouting priority -300"), &rule);
@@ -168,6 +177,16 @@ mod tests {
             assert!(rule.contains(range), "{range}");
         }
         assert!(script.contains("ip6 daddr != 2000::/3 goto block"), "fd00:ec2::254 is not in that range");
-        namespace::in_new(|| nftables::run(&script).expect("the kernel takes it"));
+        let at = |text: &str| script.find(&format!("restricted_forward {text}")).expect(text);
+        assert!(
+            at("meta l4proto { tcp, udp } th dport 53") < at("ip daddr @cluster_hosts"),
+            "a node may be the resolver"
+        );
+        namespace::in_new(|| {
+            nftables::run(&script).expect("the kernel takes it");
+            // An admin may save the firewall this way.
+            let listed = std::process::Command::new("nft").args(["list", "ruleset"]).output().expect("nft runs").stdout;
+            nftables::dry_run(&String::from_utf8_lossy(&listed)).expect("the listed rules load again");
+        });
     }
 }

@@ -169,7 +169,7 @@ impl Kernel {
         let lost_endpoint = self.elements.update(plan, zone, tunnels);
         let mut wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
         super::dial_log::add_rules(&mut wanted[0], plan, zone);
-        egress::add_rules(&mut wanted[0], plan);
+        egress::add_rules(&mut wanted[0], plan, &bridge.name);
         if old.is_none() {
             self.entry_zones = EntryZones::read();
         }

@@ -86,7 +86,7 @@ impl BuildSlot {
         let meant = self.blocked.iter().min_by_key(|one| proto::egress::is_metadata(*one.ip()))?;
         let listed = Vec::from_iter(self.blocked.iter().take(BLOCKED_LISTED).map(ToString::to_string)).join(", ");
         let remedy = proto::egress::remedy(*meant.ip(), meant.port());
-        Some(format!("a build on the node called {listed}, which builds from Git may not reach; {remedy}"))
+        Some(format!("a build step tried to connect to {listed}, which builds from Git may not reach; {remedy}"))
     }
 }
 

@@ -4,7 +4,7 @@ use proto_model::command;
 use proto_model::compat::versions::GIVING_WAY;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::needs::{NodePolicy, Permission};
-use proto_model::node::{FEATURE_SERVER_HOST, FEATURE_SOURCES};
+use proto_model::node::{FEATURE_CALLS, FEATURE_SERVER_HOST, FEATURE_SOURCES};
 use proto_model::revision::Wall;
 use proto_model::states::AttemptState;
 use std::collections::BTreeSet;
@@ -49,6 +49,10 @@ pub fn build_nodes_for(state: &State, project: &ProjectName, source: Option<&Sou
         // It waits for a node that was set up for builds, instead of taking CPU time beside production.
         let is_builder = |node: &Node| node.info.features.contains(Permission::Build.feature());
         nodes.sort_by_key(|id| !state.node(*id).is_some_and(|node| is_builder(node) && !node.is_shutting_down()));
+    }
+    if state.restricts_egress(project) {
+        // An older agent refuses the build.
+        nodes.sort_by_key(|id| !state.node(*id).is_some_and(|node| node.info.features.contains(FEATURE_CALLS)));
     }
     nodes
 }

@@ -1,8 +1,8 @@
 //! Git sources in State: which attempt may release, who wins over polling, retries, and limits.
 
-use proto_model::compat::versions::SOURCES;
+use proto_model::compat::versions::{CALLS, SOURCES};
 use proto_model::id::{BlobDigest, NodeId, ProjectName, ServerId};
-use proto_model::node::FEATURE_SOURCES;
+use proto_model::node::{FEATURE_CALLS, FEATURE_SOURCES};
 use proto_model::release_source::{ReleaseSource, SOURCE_TEXT_MAX_BYTES};
 use proto_model::revision::Wall;
 use proto_model::source::ATTEMPTS_KEPT;
@@ -15,8 +15,9 @@ use crate::source::status;
 use orchestrator_engine::apply::world::{World, stamped};
 use orchestrator_engine::command::Omitted;
 use orchestrator_engine::git::sources::{
-    BUILDING_PER_NODE_MAX, INTERRUPTIONS_MAX, PROBLEM_MAX_BYTES, build_nodes, is_news, retry_in_ms,
+    BUILDING_PER_NODE_MAX, INTERRUPTIONS_MAX, PROBLEM_MAX_BYTES, build_nodes, build_nodes_for, is_news, retry_in_ms,
 };
+use orchestrator_engine::model::calls::NetworkChange;
 use orchestrator_engine::model::source::{AttemptToken, Ending, Source, SourceChange, SourceSettings, caller_name};
 use orchestrator_engine::model::{Asker, Content, RecoveryStep};
 use orchestrator_engine::outcome::{Outcome, Rejection};
@@ -29,7 +30,11 @@ pub(super) struct Lab {
 
 impl Lab {
     pub(super) fn new() -> Lab {
-        let mut world = World::of_version(SOURCES, None);
+        Lab::of_version(SOURCES)
+    }
+
+    fn of_version(version: u32) -> Lab {
+        let mut world = World::of_version(version, None);
         let content = Content::Plain { bytes: Vec::new() };
         world.done(Command::PutBlob { digest: BlobDigest("9".repeat(64)), kind: BlobKind::Config, content });
         world.register(1, "alpha", &[FEATURE_SOURCES, "allow.cluster"]);
@@ -207,6 +212,17 @@ fn a_poll_that_began_before_a_sync_or_new_settings_does_not_count_for_them() {
     assert!(lab.source().sync.is_some() && lab.source().due().is_none());
     lab.put();
     assert!(!lab.change(SourceChange::Polled { configured, sync: None, commit }));
+}
+
+#[test]
+fn a_restricted_source_prefers_a_node_that_can_restrict_it() {
+    let mut lab = Lab::of_version(CALLS);
+    lab.world.register(2, "beta", &[FEATURE_SOURCES, FEATURE_CALLS, "allow.cluster"]);
+    let first = |lab: &Lab| build_nodes_for(&lab.world.0, &lab.project, Some(&lab.source()))[0];
+    assert_eq!(first(&lab), NodeId(2));
+    let change = Box::new(NetworkChange { restrict_egress: Some(false), ..NetworkChange::default() });
+    lab.world.done(Command::ConfigureNetwork { change });
+    assert_eq!(first(&lab), NodeId(1));
 }
 
 #[test]

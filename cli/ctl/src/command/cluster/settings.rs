@@ -36,6 +36,12 @@ pub async fn run(session: &mut Session, args: &ClusterSettingsArgs) -> Result<Ex
         let failure = Failure::refused(format!("this cluster is too old for the setting {name}, so it was ignored"));
         return Err(failure.hint("upgrade the cluster with `ctl cluster upgrade`"));
     }
+    let with_metadata = args.allow_egress.iter().filter(|one| one.allows(proto::egress::METADATA_ADDRESS, 80));
+    session.terminal.notes(with_metadata.map(|one| {
+        format!(
+            "{one} lets previews and builds reach a cloud's metadata service, which hands out the host's credentials"
+        )
+    }));
     session.terminal.line(&format!("lost-after      {}", proto::duration::age(settings.lost_after_ms)))?;
     session.terminal.line(&format!("auto-rebalance  {}", settings.auto_rebalance))?;
     session.terminal.line(&format!("image-checks    {}", settings.image_checks.unwrap_or_default()))?;

@@ -9,6 +9,8 @@ use tests_blackbox::docker::quorum::eventually;
 
 /// The switch stands in for both. No test may send to a real metadata address.
 const INTERNET: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 7);
+/// A private machine behind the router, in a part of the containers' range that no node has.
+const IN_UNUSED_SUBNET: Ipv4Addr = Ipv4Addr::new(10, 210, 200, 1);
 const PORT: u16 = 7000;
 
 #[test]
@@ -16,7 +18,10 @@ fn a_preview_reaches_no_host_and_no_private_network_and_production_does() {
     let cluster = Cluster::of(2, Engines::Mixed);
     let host = &cluster.hosts[0];
     cluster.switch.sh(&format!("ip addr add {INTERNET}/32 dev switch"));
-    [INTERNET, SWITCH].into_iter().for_each(|address| cluster.switch.serve("switch", (address, PORT)));
+    cluster.switch.sh(&format!("ip addr add {IN_UNUSED_SUBNET}/32 dev switch"));
+    [INTERNET, SWITCH, IN_UNUSED_SUBNET]
+        .into_iter()
+        .for_each(|address| cluster.switch.serve("switch", (address, PORT)));
     cluster.hosts.iter().for_each(|host| host.net.serve("host", (Ipv4Addr::UNSPECIFIED, PORT)));
     let on_first = "    deploy: {placement: {constraints: [node.hostname == pi]}}\n";
     let route = "    x-wherry: {http: {host: shop.test, scheme: http, port: 8080}}\n";
@@ -34,6 +39,7 @@ fn a_preview_reaches_no_host_and_no_private_network_and_production_does() {
         production.net.tcp(to);
         assert!(preview.net.is_cut_from(to), "{to}");
     }
+    assert!(preview.net.is_cut_from((IN_UNUSED_SUBNET, PORT)));
     preview.net.tcp((INTERNET, PORT));
     preview.net.udp((INTERNET, PORT));
     assert!(host.ok("ctl exec shop-pr-1/web -- wget -qO- db:8080").contains("db"));
@@ -47,12 +53,18 @@ fn a_preview_reaches_no_host_and_no_private_network_and_production_does() {
 
     let allow = format!("ctl cluster settings --allow-egress {SWITCH}:{PORT}");
     eventually("the refusal is named", || host.ok("ctl top calls -p shop-pr-1 -o json").contains(&allow));
+    assert!(host.ok("ctl top calls -p shop-pr-1 -o json").contains("a port of a host may be production's"));
     assert!(host.ok("ctl why shop-pr-1/web").contains("which previews may not reach"));
     host.ok(&allow);
     eventually("the exception works", || preview.net.connect((SWITCH, PORT)).is_ok());
     assert!(preview.net.is_cut_from((Cluster::address(1), PORT)));
     host.ok(&allow.replace("--allow", "--disallow"));
     eventually("the exception has ended", || preview.net.is_cut_from((SWITCH, PORT)));
+    // The exception is only stored and removed; nothing calls that address.
+    let wide = host.ok(
+        "ctl cluster settings --allow-egress 0.0.0.0/0:80 2>&1; ctl cluster settings --disallow-egress 0.0.0.0/0:80",
+    );
+    assert!(wide.contains("metadata service"), "{wide}");
     host.ok("ctl cluster settings --restrict-egress false");
     eventually("nothing is restricted", || preview.net.connect((Cluster::address(1), PORT)).is_ok());
 }

@@ -6,6 +6,7 @@ use tests_blackbox::docker::IMAGE;
 use tests_blackbox::docker::cluster::{Cluster, SWITCH};
 use tests_blackbox::docker::engine_kind::EngineKind;
 use tests_blackbox::docker::gitea::Gitea;
+use tests_blackbox::docker::netns::Netns;
 use tests_blackbox::docker::quorum::eventually;
 use tests_blackbox::gateway::site::assert_has;
 
@@ -36,7 +37,10 @@ fn a_build_reaches_a_private_mirror_only_after_the_hinted_command() {
 
     let said = sync(host, &shop, &build(&format!("{} && {}", call(INTERNET), call(SWITCH))), 1);
     let said = Vec::from_iter(said.split_whitespace()).join(" ");
-    assert_has(&said, &[&format!("a build on the node called {SWITCH}:{PORT}, which builds from Git may not reach")]);
+    assert_has(
+        &said,
+        &[&format!("a build step tried to connect to {SWITCH}:{PORT}, which builds from Git may not reach")],
+    );
     host.ok(&hinted(&said, "--allow-egress"));
     let own = Cluster::address(0);
     assert_has(
@@ -45,12 +49,19 @@ fn a_build_reaches_a_private_mirror_only_after_the_hinted_command() {
     );
 
     host.engine.docker(&["run", "-d", "--name", "free", "--entrypoint", "sleep", IMAGE, "1d"]);
+    // Like a virtual machine on Docker's bridge.
+    let (guest, docker0) = (Netns::empty(), host.net.sh("ip -4 -o addr show docker0 | awk '{print $4}'"));
+    let router: Ipv4Addr = docker0.split('/').next().and_then(|text| text.parse().ok()).expect("an address");
+    host.net.sh(&format!("ip link add guest up master docker0 type veth peer name wire netns {}", guest.path()));
+    let address = Ipv4Addr::from_bits(router.to_bits() + 200);
+    guest.sh(&format!("ip link set wire up; ip addr add {address}/24 dev wire; ip route add default via {router}"));
     shop.push(&[("compose.yaml", &build(&format!("until {}; do sleep 0.2; done; sleep 1", call(own))))]);
     host.ok("ctl source sync shop --no-wait");
     until_logged(host, "shop", "Connection refused");
     let is_restricted = || host.net.sh("nft list tables").contains("wherry_builds");
     eventually("the build is restricted", is_restricted);
     host.engine.docker(&["exec", "free", "sh", "-c", &call(own)]);
+    guest.tcp((own, PORT));
     let other = format!("services: {{app: {{build: {{dockerfile_inline: \"FROM {IMAGE}\\nRUN nc {SWITCH} 7001\"}}}}}}");
     host.write("other.yaml", &other);
     host.refuses("DOCKER_HOST=unix:///nonexistent ctl apply -p other -f other.yaml", "Connection refused");
