@@ -17,6 +17,8 @@ use crate::leading;
 use crate::raft::RaftHandle;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Many programs keep asking for an optional name, so a call may fail for months.
+const LOOK_AT_CALLS_EVERY: Duration = Duration::from_millis(proto::service_calls::REPORT_EVERY_MS);
 
 #[derive(Debug, Clone)]
 pub struct LoadControl {
@@ -24,16 +26,20 @@ pub struct LoadControl {
     observer: Arc<Mutex<Observer>>,
     /// A client waits for a sleeping service, or requests have begun to fail.
     urgent: Arc<Notify>,
+    calls_reported: Arc<Notify>,
 }
 
 impl LoadControl {
     pub fn new(raft: RaftHandle) -> LoadControl {
-        LoadControl { raft, observer: Arc::default(), urgent: Arc::default() }
+        LoadControl { raft, observer: Arc::default(), urgent: Arc::default(), calls_reported: Arc::default() }
     }
 
     pub fn report(&self, state: &State, node: NodeId, report: LoadReport) {
+        let has_calls = !report.calls.is_empty() || !report.closed_ports.is_empty();
         if self.observer.lock().report(state, node, report, self.now(state)) {
             self.urgent.notify_one();
+        } else if has_calls {
+            self.calls_reported.notify_one();
         }
     }
 
@@ -69,10 +75,17 @@ impl LoadControl {
                     "cannot save the autoscaling and canary decisions in the cluster state"
                 );
             }
-            let is_idle = self.observer.lock().is_idle();
+            let (is_measuring, is_idle) = {
+                let observer = self.observer.lock();
+                (observer.is_measuring(), observer.is_idle())
+            };
             let next = async {
                 tokio::time::sleep(LOOK_EVERY).await;
-                !is_idle || states.changed().await.is_ok()
+                is_measuring
+                    || tokio::select! {
+                        changed = states.changed() => changed.is_ok(),
+                        _ = tokio::time::timeout(LOOK_AT_CALLS_EVERY, self.calls_reported.notified()), if !is_idle => true,
+                    }
             };
             tokio::select! {
                 goes_on = next => if !goes_on { return },

@@ -201,3 +201,35 @@ fn owner<'a>(
     let others = plan.table.services.iter().take_while(|_| is_inside);
     first.chain(rest).chain(others).find(|(key, service)| has(key, service)).map(|(key, service)| (key, &**service))
 }
+
+#[cfg(test)]
+mod tests {
+    use agent_dataplane::network::plan::LocalTask;
+    use proto::assignment::NodeNetwork;
+
+    use super::*;
+
+    #[test]
+    fn a_crawler_is_remembered_up_to_a_limit_and_its_busiest_destination_is_reported() {
+        let (caller, service) = (Ipv4Addr::new(10, 210, 0, 2), "shop/web".parse::<ServiceKey>().unwrap());
+        let network = NodeNetwork { subnet: [10, 210, 0, 0].into(), prefix: 24, gateway: [10, 210, 0, 1].into() };
+        let mut plan = NetworkPlan::empty(network);
+        let task = LocalTask { service: service.clone(), address: caller, resolvers: Vec::new(), can_spoof: false };
+        plan.tasks.insert(TaskId(1), task);
+        let flow = |n: usize| {
+            let (address, port) = (Ipv4Addr::new(203, 0, 113, 7), u16::try_from(n).unwrap());
+            let counts = CallCounts { opened: 1, sent_packets: n as u64, ..CallCounts::default() };
+            (Flow { caller, address, protocol: Protocol::Tcp, port }, counts)
+        };
+        let reading = Reading { service, flows: (1..=FLOWS_PER_TASK_MAX + 1).map(flow).collect(), is_crowded: false };
+
+        let mut known = Destinations::default();
+        let [report] = &known.calls(&plan, vec![reading], &[], Names::default())[..] else { panic!("one service") };
+        assert_eq!((report.calls.len(), report.is_crowded), (CalleeKind::Outside.kept(), true));
+        assert!(report.calls.iter().any(|call| usize::from(call.destination.port) == FLOWS_PER_TASK_MAX + 1));
+        assert_eq!(known.0[&TaskId(1)].len(), FLOWS_PER_TASK_MAX);
+
+        (0..=IDLE_READINGS_MAX).for_each(|_| known.forget(&plan));
+        assert!(known.0[&TaskId(1)].is_empty());
+    }
+}

@@ -28,6 +28,8 @@ const READ_EVERY: Duration = Duration::from_millis(REPORT_EVERY_MS);
 const READ_AFTER_CHANGE: Duration = Duration::from_millis(300);
 /// A port scan must not cost a look at each port.
 const PORTS_PER_TASK_MAX: usize = 4;
+/// One reading fails when another program flushes the rules, and the next one works again.
+const FAILURES_REPORTED_AT: u32 = 2;
 /// Keeps a message at about 1 MiB.
 const SERVICES_PER_REPORT: usize = 16;
 
@@ -65,7 +67,7 @@ impl CallReporter {
                 counter = kept;
                 let mut report = LoadReport { closed_ports, ..LoadReport::default() };
                 if is_read {
-                    read_at = now + READ_EVERY;
+                    (read_at, report.cannot_count_calls) = (now + READ_EVERY, counter.is_failing());
                     if before.egress.finds_names && !before.tasks.is_empty() {
                         let dialled = destinations.unnamed(&before, &readings);
                         let names = client::names(&self.data_dir, dialled.clone()).await.unwrap_or_default();
@@ -99,25 +101,30 @@ impl CallReporter {
 #[derive(Debug, Default)]
 struct Counter {
     kernel: CallCounter,
-    problem: String,
+    /// How many attempts in a row have failed to load or read the table.
+    failures: u32,
 }
 
 impl Counter {
     /// Blocks. With a view, it also looks for closed ports.
     fn advance(&mut self, plan: &NetworkPlan, is_read: bool, view: Option<View>) -> (Vec<Reading>, Vec<ClosedPort>) {
-        let readings = if is_read { self.kernel.read().unwrap_or_default() } else { Vec::new() };
+        let readings = if is_read { self.kernel.read() } else { Ok(Vec::new()) };
         let closed = view.map(|view| closed_ports(plan, &view, self.kernel.refusing().unwrap_or_default()));
         let counted = plan.tasks.values().filter(|task| plan.egress.is_counted(&task.service.project));
         let by_address = counted.map(|task| (task.address, task.service.clone())).collect();
-        if let Some(ranges) = plan.table.ranges.filter(|_| is_read || self.problem.is_empty()) {
+        if let Some(ranges) = plan.table.ranges.filter(|_| is_read || self.failures == 0) {
             let followed = self.kernel.follow(Callers { network: plan.network, ranges, by_address });
-            let problem = followed.err().map(|error| error.to_string()).unwrap_or_default();
-            if !problem.is_empty() && self.problem.is_empty() {
-                tracing::warn!(error = problem, "cannot count the calls of this node's tasks");
+            let problem = followed.as_ref().err().or(readings.as_ref().err());
+            self.failures = if problem.is_some() { self.failures.saturating_add(1) } else { 0 };
+            if let Some(error) = problem.filter(|_| self.failures == FAILURES_REPORTED_AT) {
+                tracing::warn!(%error, "cannot count the calls of this node's tasks");
             }
-            self.problem = problem;
         }
-        (readings, closed.unwrap_or_default())
+        (readings.unwrap_or_default(), closed.unwrap_or_default())
+    }
+
+    fn is_failing(&self) -> bool {
+        self.failures >= FAILURES_REPORTED_AT
     }
 }
 

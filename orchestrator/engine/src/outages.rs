@@ -11,6 +11,7 @@ use proto_model::revision::{Time, Wall};
 use proto_model::spec::DependencyCondition;
 use std::collections::BTreeSet;
 
+use crate::model::calls::FailingCall;
 use crate::model::outage::OUTAGES_KEPT;
 use crate::model::{Fault, HostFault, Node, Outage, Service, Task};
 use crate::state::State;
@@ -33,7 +34,7 @@ pub fn around(state: &State, service: &Service, at: Time, now: Time) -> Vec<Outa
 
 /// Like `around`, without the outages that became known more than `ms` after `at`.
 pub fn noticed_within(state: &State, service: &Service, at: Time, now: Time, ms: u64) -> Vec<Outage> {
-    let needed = dependencies(state, service);
+    let (needed, declared) = (dependencies(state, service), dependencies_by(state, service, Basis::File));
     let outage = |other: &Service| {
         let is_dependency = needed.contains(&other.key.service);
         let is_ongoing = is_down(state, other, now);
@@ -62,7 +63,13 @@ pub fn noticed_within(state: &State, service: &Service, at: Time, now: Time, ms:
         // An earlier outage of a dependency counts too, unless the service has since started well without it.
         let is_well = |task: &Task| task.created > since && task.setback.is_none() && has_stayed_ready(task, now);
         let does_without = || is_ongoing && state.tasks_of(&service.key).any(|task| is_well(task));
-        let is_near = at.since_ms(since) <= NEAR_MS || is_dependency && !does_without();
+        // A service that it has only been seen to call may be optional, unless a task has failed on that call.
+        let is_fatal = |call: &FailingCall| {
+            call.sibling().as_ref() == Some(&other.key.service)
+                && state.task(call.task).is_some_and(|it| it.has_failed())
+        };
+        let is_needed = || declared.contains(&other.key.service) || state.failing_calls(service).any(is_fatal);
+        let is_near = at.since_ms(since) <= NEAR_MS || is_dependency && is_needed() && !does_without();
         let is_in_time = since.since_ms(at) <= if fault == Fault::Stopped { START_UNCERTAIN_MS } else { ms };
         let outage = Outage { service: other.key.service.clone(), fault, is_dependency, is_ongoing };
         (is_near && is_in_time).then_some(outage)
@@ -130,6 +137,16 @@ fn is_reachable(state: &State, task: &Task) -> bool {
 /// The services that must run for this one, by its file or by its calls. One that only has to complete, such as a
 /// migration, passes its own on.
 pub fn dependencies(state: &State, service: &Service) -> BTreeSet<ServiceName> {
+    dependencies_by(state, service, Basis::FileAndCalls)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Basis {
+    File,
+    FileAndCalls,
+}
+
+fn dependencies_by(state: &State, service: &Service, basis: Basis) -> BTreeSet<ServiceName> {
     let (mut needed, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![service]);
     while let Some(one) = open.pop() {
         let declared = one.spec.depends_on.iter();
@@ -138,8 +155,8 @@ pub fn dependencies(state: &State, service: &Service) -> BTreeSet<ServiceName> {
         let is_callback = |name: &ServiceName| {
             sibling(state, service, name).is_none_or(|callee| callee.spec.depends_on.contains_key(&one.key.service))
         };
-        let called =
-            state.observed_callees(one).filter(|name| **name != service.key.service && !is_callback(name)).cloned();
+        let called = state.observed_callees(one).filter(|_| basis == Basis::FileAndCalls);
+        let called = called.filter(|name| **name != service.key.service && !is_callback(name)).cloned();
         for (name, must_run) in declared.chain(called.map(|name| (name, true))) {
             if must_run {
                 needed.insert(name.clone());

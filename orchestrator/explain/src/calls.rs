@@ -2,14 +2,17 @@
 
 use proto_model::command;
 use proto_model::compat::versions::CALLS;
+use proto_model::egress;
 use proto_model::finding::{Finding, Level};
 use proto_model::node::FEATURE_CALLS;
 use proto_model::service_calls::CalleeKind;
 use std::collections::BTreeSet;
 
+use super::{Explanation, Next};
 use orchestrator_engine::model::Service;
 use orchestrator_engine::model::calls::{CallProblem, FailingCall};
 use orchestrator_engine::outages::{is_down, sibling};
+use orchestrator_engine::projection::overlay::overlay_nodes;
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::first_few;
 
@@ -49,7 +52,13 @@ pub fn describe(state: &State, service: &Service, call: &FailingCall) -> (String
             format!("correct the name, or add a service `{name}`"),
         ),
         CallProblem::Blocked(address) => {
-            (format!("{calls} `{to}`, which previews may not reach"), proto_model::egress::remedy(*address, to.port))
+            let remedy = egress::remedy(*address, to.port);
+            let is_host = egress::hosts(&overlay_nodes(state)).any(|host| host == *address);
+            let warning = "a port of a host may be production's, so prefer a service of the preview itself; ";
+            (
+                format!("{calls} `{to}`, which previews may not reach"),
+                format!("{}{remedy}", if is_host { warning } else { "" }),
+            )
         }
         _ if is_callee_down && callee.is_some_and(Service::is_stopped) => {
             (format!("{calls} `{to}`, but `{name}` is stopped"), check())
@@ -67,7 +76,7 @@ pub fn describe(state: &State, service: &Service, call: &FailingCall) -> (String
 fn instead(name: &str, port: u16, listening: &[String]) -> (String, Option<String>) {
     match listening {
         [] => (format!("`{name}` listens on no TCP port"), None),
-        [first, ..] if first.ends_with(&format!(":{port}")) => (
+        [first, ..] if is_on_loopback(port, listening) => (
             format!("`{name}` listens on {first}, which only its own container can reach"),
             Some(format!("make `{name}` listen on 0.0.0.0")),
         ),
@@ -81,6 +90,35 @@ fn instead(name: &str, port: u16, listening: &[String]) -> (String, Option<Strin
             Some(format!("call a port on which `{name}` listens")),
         ),
     }
+}
+
+/// Adds the services that call a port on which this one does not listen. If it listens there on loopback only, it is
+/// the one to correct.
+pub(crate) fn add_callers(told: &mut Explanation, state: &State, callee: &Service) {
+    let closed =
+        state.services_of(&callee.key.project).filter(|caller| caller.key != callee.key).filter_map(|caller| {
+            state.failing_calls(caller).find_map(|call| match &call.problem {
+                CallProblem::ClosedPort(listening)
+                    if call.sibling().as_ref() == Some(&callee.key.service) && state.is_present_call(caller, call) =>
+                {
+                    Some((&caller.key.service, &call.destination, listening))
+                }
+                _ => None,
+            })
+        });
+    for (caller, to, listening) in closed.take(NAMES_LISTED) {
+        let (instead, next) = instead(&to.name, to.port, listening);
+        let cause = format!("`{caller}` calls `{to}`, where nothing listens; {instead}");
+        match next.filter(|_| told.next == Next::Nothing && is_on_loopback(to.port, listening)) {
+            Some(next) => (told.cause, told.next) = (cause, next.into()),
+            None => told.detail.push(cause),
+        }
+    }
+}
+
+/// A node lists that port first.
+fn is_on_loopback(port: u16, listening: &[String]) -> bool {
+    listening.first().is_some_and(|first| first.ends_with(&format!(":{port}")))
 }
 
 /// Those of a rolled-back update come first: its failure is what is reported, also if the restored version fails too.

@@ -43,6 +43,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     super::incidents::add_to(&mut explained, state, service, wall);
     add_dependencies(&mut explained, state, service, &causes);
     add_calls(&mut explained, state, service, &causes);
+    super::calls::add_callers(&mut explained, state, service);
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(orchestrator_engine::admission::registrations::unlisted(state, service));
     explained.detail.extend(super::warnings::of_service(state, key).iter().map(|text| format!("warning: {text}")));
@@ -176,7 +177,9 @@ fn of_rollout(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) 
     // A finished rollback explains a service only while nothing else has happened to it.
     let has_failed_since = |task: &Arc<Task>| task.setback.as_ref().is_some_and(|s| s.revision > rollout.since);
     let is_well = || first_troubled(state, service).is_none() && summarize_service(state, service).reason.is_empty();
-    let is_present = !rollout.is_done() || is_well() && !state.tasks_of(&service.key).any(has_failed_since);
+    let is_latest =
+        || !state.tasks_of(&service.key).any(has_failed_since) && !causes::is_rollback_history(state, service);
+    let is_present = !rollout.is_done() || is_well() && is_latest();
     if is_present && SlotSet::of(state, service).has_any() { super::rollout::why(state, service, wall) } else { None }
 }
 

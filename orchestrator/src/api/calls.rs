@@ -30,6 +30,7 @@ pub(super) fn view(state: &State, map: CallMap) -> v1::GetCallsResponse {
         is_counted: state.counts_calls(),
         crowded: map.crowded.iter().map(Into::into).collect(),
         uncounted_nodes: calls::old_nodes(state),
+        failing_nodes: map.failing_nodes.into_iter().map(|node| state.node_name(node)).collect(),
     }
 }
 

@@ -56,6 +56,9 @@ pub struct LoadReport {
     /// The ports on which this node's tasks have refused connections because they do not listen there.
     #[serde(skip)]
     pub closed_ports: Vec<ClosedPort>,
+    /// The node cannot load or read the rules that count calls. It repeats this with each reading.
+    #[serde(skip)]
+    pub cannot_count_calls: bool,
 }
 
 /// How one node's gateway has answered the requests of a route.

@@ -25,7 +25,14 @@ mirror!(ScaleMetric { port: port, path: same, name: same, target: same });
 mirror!(CanarySpec { steps: same, each_ms: same, manual: same, reject_4xx: same });
 mirror!(LoadPolicy { measures_cpu: same, metric: message_if, can_sleep: same, is_asleep: same, split: message_if });
 mirror!(TrafficSplit { round: same, percent: same, new_tasks: via(tasks_to, tasks_from) });
-mirror!(LoadReport { services: list, wake: list, routes: list, calls: list, closed_ports: list });
+mirror!(LoadReport {
+    services: list,
+    wake: list,
+    routes: list,
+    calls: list,
+    closed_ports: list,
+    cannot_count_calls: same
+});
 mirror!(RouteResponses {
     service: message,
     route: same,

@@ -1,6 +1,7 @@
 //! The commands of a script about the calls that nodes report.
 
 use orchestrator::engine::Command;
+use orchestrator::engine::model::calls::NetworkChange;
 use orchestrator::explain::calls::describe;
 use proto::id::{ServiceKey, TaskId};
 use proto::load::LoadReport;
@@ -16,7 +17,11 @@ impl World {
         match *words {
             // What `ctl top calls` is told.
             [] => {
-                for edge in self.observer.calls(&self.state, |_| true, self.now).edges {
+                let map = self.observer.calls(&self.state, |_| true, self.now);
+                for node in map.failing_nodes {
+                    self.say(format!("{} cannot count", self.state.node_name(node)));
+                }
+                for edge in map.edges {
                     let failing = edge.failure.as_ref().zip(self.state.service(&edge.caller));
                     let cause = failing.map(|(call, service)| format!(": {}", describe(&self.state, service, call).0));
                     self.say(format!("{} -> {}{}", edge.caller, edge.destination, cause.unwrap_or_default()));
@@ -26,6 +31,16 @@ impl World {
             ["new-leader"] => {
                 self.observer = Default::default();
                 Ok(())
+            }
+            ["count", setting] => {
+                let change = NetworkChange { count_calls: Some(parse(setting)?), ..NetworkChange::default() };
+                self.command(Command::ConfigureNetwork { change: Box::new(change) });
+                Ok(())
+            }
+            // The node of the service's newest task cannot load its rules.
+            ["cannot-count", name] => {
+                let report = LoadReport { cannot_count_calls: true, ..LoadReport::default() };
+                self.report_calls(self.newest(&key(name)?.0)?, report)
             }
             // The service's newest task has refused a connection to a port, and listens in these places.
             ["closed", name, port, ref listening @ ..] => {

@@ -210,4 +210,14 @@ mod tests {
         let names = names_after(&asked, &[]);
         assert!(missing(&names).contains(&"redsi") && names.missing.len() == MISSING_MAX + 1);
     }
+
+    #[test]
+    fn the_oldest_resolved_name_is_forgotten() {
+        let links = Vec::from_iter((0..=RESOLVED_MAX).map(|n| format!("site{n}.example")));
+        let found = Vec::from_iter(links.iter().map(String::as_str));
+        // With the suffix of a search list, a name counts as missing only if it is not known to resolve.
+        let searched = ["site0.example.corp", "site1.example.corp"];
+        let asked = Vec::from_iter(found.iter().chain(&searched).map(|name| (*name, RecordType::A)));
+        assert_eq!(missing(&names_after(&asked, &found)), ["site0.example.corp"]);
+    }
 }

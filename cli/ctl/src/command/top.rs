@@ -202,11 +202,11 @@ async fn measure_calls(
             .retain(|edge| edge.caller.as_ref() == Some(key) || edge.destination.as_ref().is_some_and(is_callee));
         answer.crowded.retain(|crowded| crowded == key);
     }
-    let mut notes = calls::notes(&answer);
+    let (mut notes, problems) = (calls::notes(&answer), calls::problems(&answer));
     let items = Vec::from_iter(answer.calls.into_iter().filter_map(CallRow::new));
     notes.extend(items.iter().filter_map(CallRow::failure));
     let rows = Rows::Calls(List { kind: "CallList", revision: snapshot.revision, items });
-    Ok(Measurement { rows, problems: Vec::new(), notes })
+    Ok(Measurement { rows, problems, notes })
 }
 
 async fn measure_paths(

@@ -97,3 +97,9 @@ pub fn notes(answer: &v1::GetCallsResponse) -> Vec<String> {
     let old = answer.uncounted_nodes.iter().map(|node| format!("the agent of {node} is too old to count calls"));
     [period].into_iter().chain(crowded).chain(old).collect()
 }
+
+/// Why calls may be missing although they should be counted.
+pub fn problems(answer: &v1::GetCallsResponse) -> Vec<String> {
+    let line = |node| format!("{node} cannot count calls; the log of its agent has the reason");
+    answer.failing_nodes.iter().map(line).collect()
+}

@@ -70,6 +70,9 @@ impl Observer {
             }
         }
         let has_failures = state.version() >= INCIDENTS && self.errors.report(state, report.routes, now);
+        if report.cannot_count_calls {
+            self.calls.note_failing_node(node, now);
+        }
         let has_calls =
             state.version() >= CALLS && self.calls.report(state, node, (report.calls, report.closed_ports), now);
         has_failures || has_calls || !self.to_wake.is_empty()
@@ -111,7 +114,12 @@ impl Observer {
 
     /// Whether only a change of State or an urgent report can lead to a step.
     pub fn is_idle(&self) -> bool {
-        self.autoscalers.is_empty() && self.canaries.is_empty() && self.errors.is_idle() && self.calls.is_idle()
+        !self.is_measuring() && self.calls.is_idle()
+    }
+
+    /// Whether a step can become due at any moment. Failing calls change only with a report, or after several seconds.
+    pub fn is_measuring(&self) -> bool {
+        !(self.autoscalers.is_empty() && self.canaries.is_empty() && self.errors.is_idle())
     }
 
     pub fn calls(&self, state: &State, is_shown: impl Fn(&ProjectName) -> bool, now: Time) -> CallMap {

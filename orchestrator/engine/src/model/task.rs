@@ -123,6 +123,11 @@ impl Task {
         self.is_wanted() && (self.status.is_ready() || self.is_complete())
     }
 
+    /// Whether it has had a setback, and has not worked for a while since.
+    pub fn has_failed(&self) -> bool {
+        self.setback.is_some() && (!self.is_satisfied() || self.status.failures_in_a_row > 0)
+    }
+
     /// Describes a persistent volume or host path that the task writes to, if any.
     pub fn written(&self) -> Option<String> {
         let anonymous = || self.status.volumes.keys().next().map(|path| format!("the volume at `{path}`"));

@@ -3,6 +3,7 @@
 use proto_model::compat::versions::CALLS;
 use proto_model::egress::EgressPolicy;
 use proto_model::id::{ProjectName, ServiceName};
+use proto_model::service_calls::CalleeKind;
 
 use super::State;
 use crate::model::Service;
@@ -53,10 +54,16 @@ impl State {
         self.version >= CALLS && !self.network_settings.ignores_calls
     }
 
+    /// With the counting off, nodes still note the names that do not resolve, and count for restricted previews.
+    pub fn notices_calls(&self, project: &ProjectName, kind: CalleeKind) -> bool {
+        kind == CalleeKind::Unresolved || self.counts_calls() || self.is_restricted_preview(project)
+    }
+
     /// The calls that fail now, or that failed in the update that was rolled back.
     pub fn failing_calls<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a FailingCall> {
         let stored = self.alerts.calls.get(&service.key).into_iter().flat_map(|known| &known.failing);
-        stored.filter(|call| self.is_present_call(service, call) || self.is_rolled_back_call(service, call))
+        let noticed = stored.filter(|call| self.notices_calls(&service.key.project, call.destination.kind));
+        noticed.filter(|call| self.is_present_call(service, call) || self.is_rolled_back_call(service, call))
     }
 
     /// Whether the configuration that made the call still runs.

@@ -18,11 +18,11 @@ use proto_model::revision::Time;
 
 use super::crashes;
 use orchestrator_engine::model::calls::FailingCall;
-use orchestrator_engine::model::{HostFault, Outage, Service, Task};
+use orchestrator_engine::model::{HostFault, Outage, Service};
 use orchestrator_engine::state::State;
 
 pub use requests::{of_incident, of_rising_errors, present_incident};
-pub(crate) use tasks::{behind_rollback, reported_fault};
+pub(crate) use tasks::{behind_rollback, is_rollback_history, reported_fault};
 pub use tasks::{of_rollout, of_tasks};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,10 +85,8 @@ pub(crate) fn has_failing_tasks(causes: &[Cause]) -> bool {
 /// ``when its dependency `db` lost its host n1``, if an outage is the first cause of a failed update or of failing tasks.
 pub fn failed_during(state: &State, service: &Service) -> Option<String> {
     let mut causes = of_rollout(state, service, state.clock());
-    let has_failed =
-        |task: &Task| task.setback.is_some() && (!task.is_satisfied() || task.status.failures_in_a_row > 0);
     // A finished rollback says nothing about a later failure, and every snapshot asks this about every service.
-    if (causes.is_empty() || !service.is_updating()) && state.tasks_of(&service.key).any(|task| has_failed(task)) {
+    if (causes.is_empty() || !service.is_updating()) && state.tasks_of(&service.key).any(|task| task.has_failed()) {
         causes = of_tasks(state, service, state.clock());
     }
     words::when(causes.first()?)

@@ -7,7 +7,8 @@ use proto_model::task_state::Phase;
 
 use super::{Cause, Kind, blamed_release, calls, ranked, with_release};
 use crate::{counts, crashes, lost, unplaced};
-use orchestrator_engine::model::{Fault, HostFault, Node, Outage, Service, Task};
+use orchestrator_engine::model::calls::FailingCall;
+use orchestrator_engine::model::{Fault, HostFault, Node, Origin, Outage, Release, Service, Task};
 use orchestrator_engine::outages::{around, failure_times, host_fault, merged, noticed_within, time_of};
 use orchestrator_engine::placement::filter::check_eligible;
 use orchestrator_engine::placement::moves::active_on;
@@ -32,7 +33,8 @@ pub fn of_tasks(state: &State, service: &Service, now: Time) -> Vec<Cause> {
     let failing = failing_task(state, service, now);
     found.extend(failing.map(|_| Kind::Tasks));
     // A finished rollback explains a service only while nothing else is wrong with it.
-    let of_update = (service.is_updating() || found.is_empty()).then(|| of_rollout(state, service, now));
+    let is_present = service.is_updating() || found.is_empty() && !is_rollback_history(state, service);
+    let of_update = is_present.then(|| of_rollout(state, service, now));
     // The tasks of a faulty release go on failing during a later outage.
     let failing = failing.filter(|_| of_update.as_deref().and_then(blamed_release).is_none());
     let outages = failing.map(|task| behind_failures(state, service, task, now)).unwrap_or_default();
@@ -58,6 +60,19 @@ pub fn of_rollout(state: &State, service: &Service, now: Time) -> Vec<Cause> {
     }
     let outages = merged(&rollout.outages, noticed_within(state, service, at, now, HOST_NOTICED_MS));
     calls::before_release(state, service, at, with_release(outages, Some(release), true))
+}
+
+/// Whether a finished rollback no longer explains the service: the project has been applied since, or a call that the
+/// service needs has begun to fail.
+pub(crate) fn is_rollback_history(state: &State, service: &Service) -> bool {
+    let Some((rollback, back)) = service.rollout.as_ref().and_then(|it| Some((it, it.back.as_ref()?))) else {
+        return false;
+    };
+    let mut releases = state.project(&service.key.project).into_iter().flat_map(|project| &project.releases);
+    let is_later = |one: &Release| one.number > back.of && one.origin == Origin::Applied && one.at >= rollback.began_at;
+    let has_begun =
+        |call: &FailingCall| call.since > rollback.began && call.is_needed() && state.is_present_call(service, call);
+    rollback.is_done() && (releases.any(is_later) || state.failing_calls(service).any(has_begun))
 }
 
 /// The service whose failure has rolled a release back. Released servers have stored it only in the rollback's `cause`.

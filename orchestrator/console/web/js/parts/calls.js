@@ -72,7 +72,8 @@ export function failingCalls({ calls }) {
 }
 
 /** @param {Api.GetCallsResponse} answer */
-export function callLimits({ is_counted: isCounted, period_ms: periodMs, crowded, uncounted_nodes: old }) {
+export function callLimits(answer) {
+  const { is_counted: isCounted, period_ms: periodMs, crowded, uncounted_nodes: old, failing_nodes: failing } = answer;
   const switchOn = ctl("cluster", "settings", "--count-calls", "true");
   const sentences = [
     isCounted
@@ -80,6 +81,7 @@ export function callLimits({ is_counted: isCounted, period_ms: periodMs, crowded
       : `Calls are not counted. An admin can run \`${switchOn}\`.`,
     ...crowded.map(({ service }) => `${service} has more destinations than are counted.`),
     ...old.map((host) => `The agent of ${host} is too old to count calls.`),
+    ...failing.map((host) => `${host} cannot count calls; the log of its agent has the reason.`),
   ];
   return aside(sentences.join(" "));
 }

@@ -5,7 +5,7 @@
 
 use proto_model::id::{ServiceName, TaskId};
 use proto_model::revision::Time;
-use proto_model::service_calls::{CallCounts, CalleeKind, Destination, TaskCall, misspelling};
+use proto_model::service_calls::{CallCounts, CalleeKind, Destination, REPORT_EVERY_MS, TaskCall, misspelling};
 use proto_model::spec::Protocol;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -26,6 +26,8 @@ const FAILURE_LASTS_MS: u64 = 90_000;
 const SETTLED_AFTER_MS: u64 = 10_000;
 /// Longer than failing requests need to become an incident.
 const TOLERATED_AFTER_MS: u64 = 120_000;
+/// The callee's node reports each refusal within a reading, and its readings are not in step with the caller's.
+const REFUSAL_REPORTED_WITHIN_MS: u64 = 3 * REPORT_EVERY_MS;
 const REGULAR_ANSWERS: u32 = 3;
 /// A packet without data, such as the repeated FIN of a connection to a task that has been replaced.
 const BARE_PACKET_BYTES: u64 = 52;
@@ -64,6 +66,14 @@ enum Symptom {
     Unanswered,
     Blocked(Ipv4Addr),
     Unresolved,
+}
+
+/// The callee's node has reported that nothing listens on the port that was called.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ClosedAt<'a> {
+    pub(super) reported: Time,
+    /// Where the callee listens instead.
+    pub(super) listening: &'a [String],
 }
 
 /// An edge's place in the cluster.
@@ -130,12 +140,12 @@ impl Edge {
         });
     }
 
-    /// `stored` is what State has for this destination. `listening` is where the callee listens, if not on this port.
+    /// `stored` is what State has for this destination.
     pub(super) fn failure(
         &self,
         at: Context<'_>,
         stored: Option<&FailingCall>,
-        listening: Option<&Vec<String>>,
+        closed: Option<ClosedAt<'_>>,
         is_crowded: bool,
     ) -> Option<FailingCall> {
         let Context { state, caller, now, .. } = at;
@@ -143,7 +153,7 @@ impl Edge {
         let is_regular = at.destination.kind != CalleeKind::Outside || !is_crowded && self.answers >= REGULAR_ANSWERS;
         let confirmed = self.streaks.iter().rev().filter_map(|(task, streak)| {
             let is_failing = has_failed(state, *task) || state.alerts().open_incident(&caller.key).is_some();
-            let problem = at.problem(streak, listening)?;
+            let problem = at.problem(streak, closed)?;
             let mut call = FailingCall {
                 destination: at.destination.clone(),
                 task: *task,
@@ -202,8 +212,12 @@ impl<'a> Context<'a> {
     }
 
     /// `None` if what State has now would let the call through.
-    fn problem(&self, streak: &Streak, listening: Option<&Vec<String>>) -> Option<CallProblem> {
+    fn problem(&self, streak: &Streak, closed: Option<ClosedAt<'_>>) -> Option<CallProblem> {
         let Context { state, caller, destination, .. } = *self;
+        // A node holds back the refusals of a task that has just been updated, but still reports them.
+        let closed = closed.filter(|it| {
+            streak.symptom == Symptom::Refused || streak.last.since_ms(it.reported) <= REFUSAL_REPORTED_WITHIN_MS
+        });
         match streak.symptom {
             Symptom::Blocked(address) => {
                 let is_allowed =
@@ -217,13 +231,18 @@ impl<'a> Context<'a> {
             {
                 Some(CallProblem::OtherNetwork(callee.key.service.clone()))
             }
-            // A node holds back the refusals of a task that has just been updated.
-            _ if let Some(others) = listening => Some(CallProblem::ClosedPort(others.clone())),
+            _ if let Some(closed) = closed => Some(CallProblem::ClosedPort(closed.listening.to_vec())),
             Symptom::Refused => Some(CallProblem::Refused),
             // With br_netfilter, the resets of the node's own rules pass no hook, and are not counted.
             _ if self.callee().is_some_and(Service::is_stopped) => Some(CallProblem::Refused),
             Symptom::Unanswered => Some(CallProblem::Unanswered),
         }
+    }
+
+    /// Whether the destination is a name that did not resolve, and a service on the caller's networks has it now.
+    pub(super) fn resolves_now(&self) -> bool {
+        let name = (self.destination.kind == CalleeKind::Unresolved).then(|| self.destination.name.parse().ok());
+        name.flatten().and_then(|name| sibling(self.state, self.caller, &name)).is_some_and(|it| !self.is_apart(it))
     }
 
     /// Only the caller's own project is searched, so that no other project's names are revealed.
@@ -251,9 +270,7 @@ impl<'a> Context<'a> {
 }
 
 pub(super) fn has_failed(state: &State, task: TaskId) -> bool {
-    state
-        .task(task)
-        .is_some_and(|task| task.setback.is_some() && (!task.is_satisfied() || task.status.failures_in_a_row > 0))
+    state.task(task).is_some_and(|task| task.has_failed())
 }
 
 /// Whether it sleeps, or is starting or being updated without having failed.

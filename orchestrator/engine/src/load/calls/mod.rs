@@ -7,7 +7,7 @@ mod edge;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::node::ClosedPort;
 use proto_model::revision::Time;
-use proto_model::service_calls::{CallCounts, CalleeKind, Destination, ServiceCalls};
+use proto_model::service_calls::{CallCounts, CalleeKind, Destination, REPORT_EVERY_MS, ServiceCalls};
 use proto_model::spec::Protocol;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use crate::model::calls::{CallProblem, FAILING_CALLS_KEPT, FailingCall, KnownCal
 use crate::outages::sibling;
 use crate::state::State;
 pub use edge::STREAKS_MAX;
-use edge::{Context, Edge, PERIOD_MS, has_failed};
+use edge::{ClosedAt, Context, Edge, PERIOD_MS, has_failed};
 
 pub const PROJECT_EDGES_MAX: usize = 1_000;
 /// Beyond this number in the cluster, a project gets only its `EDGES_GUARANTEED`.
@@ -35,6 +35,8 @@ const CLOSED_PORT_LASTS_MS: u64 = 120_000;
 const CLOSED_PORTS_PER_SERVICE: usize = 16;
 /// A new leader believes the stored failures until the nodes have had time to report.
 const FIRST_REPORTS_MS: u64 = 20_000;
+/// A node repeats with each reading that it cannot count.
+const COUNTING_FAILURE_LASTS_MS: u64 = 3 * REPORT_EVERY_MS;
 const SWEEP_EVERY_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
@@ -44,6 +46,8 @@ pub(super) struct CallWatch {
     closed: BTreeMap<ServiceKey, BTreeMap<u16, (Time, ClosedPort)>>,
     /// The callers whose record may have to change without a further report.
     busy: BTreeSet<ServiceKey>,
+    /// When each node last said that it cannot count.
+    failing_nodes: BTreeMap<NodeId, Time>,
     edges_by_project: BTreeMap<ProjectName, usize>,
     edges: usize,
     began: Option<Time>,
@@ -65,6 +69,8 @@ struct Caller {
 pub struct CallMap {
     pub edges: Vec<CallEdge>,
     pub crowded: Vec<ServiceKey>,
+    /// The nodes that run tasks of these projects, and cannot count their calls.
+    pub failing_nodes: Vec<NodeId>,
     pub period_ms: u64,
 }
 
@@ -104,6 +110,10 @@ impl CallWatch {
         was_idle && !self.busy.is_empty() || self.swept.is_some_and(|at| now.since_ms(at) >= EDGE_LASTS_MS)
     }
 
+    pub(super) fn note_failing_node(&mut self, node: NodeId, now: Time) {
+        self.failing_nodes.insert(node, now);
+    }
+
     fn add(&mut self, state: &State, node: NodeId, report: ServiceCalls, now: Time) {
         let key = state.job_run(&report.service).map_or(&report.service, |(job, _)| job);
         let Some(service) = state.service(key) else { return };
@@ -132,6 +142,11 @@ impl CallWatch {
             let mut is_new = false;
             if let Some(callee) = callee.filter(|_| call.counts.received_packets > 0) {
                 is_new = caller.callees.insert(callee.key.service.clone(), (now, edge.seen_in.clone())).is_none();
+                if call.counts.answered > 0
+                    && let Some(closed) = self.closed.get_mut(&callee.key)
+                {
+                    closed.remove(&destination.port);
+                }
             }
             if is_new || was_failing || edge.has_streak() {
                 self.busy.insert(key.clone());
@@ -215,7 +230,8 @@ impl CallWatch {
             let (when, ClosedPort { task, listening, .. }) = self.closed.get(&callee.key)?.get(&at.destination.port)?;
             let is_current = at.now.since_ms(*when) <= CLOSED_PORT_LASTS_MS && at.state.task(*task)?.is_satisfied();
             // The ports of another project's service are not the caller's business.
-            (is_current && callee.key.project == at.caller.key.project).then_some(listening)
+            (is_current && callee.key.project == at.caller.key.project)
+                .then_some(ClosedAt { reported: *when, listening })
         });
         let crowded_at = self.callers.get(&at.caller.key).and_then(|caller| caller.crowded_at);
         let is_crowded = crowded_at.is_some_and(|then| at.now.since_ms(then) <= PERIOD_MS);
@@ -225,6 +241,7 @@ impl CallWatch {
     /// Forgets what is old, and counts the rest again.
     fn sweep(&mut self, state: &State, now: Time) {
         self.swept = Some(now);
+        self.failing_nodes.retain(|_, at| now.since_ms(*at) <= COUNTING_FAILURE_LASTS_MS);
         self.closed.retain(|_, ports| {
             ports.retain(|_, (at, ..)| now.since_ms(*at) <= CLOSED_PORT_LASTS_MS);
             !ports.is_empty()
@@ -232,11 +249,11 @@ impl CallWatch {
         (self.edges, self.edges_by_project) = (0, BTreeMap::new());
         self.callers.retain(|key, caller| {
             let Some(service) = state.service(key) else { return false };
-            let is_counted = state.counts_calls() || state.is_restricted_preview(&key.project);
             caller.edges.retain(|destination, edge| {
                 is_remembered(edge, Context { state, caller: service, destination, now })
-                    && (is_counted || destination.kind == CalleeKind::Unresolved)
+                    && state.notices_calls(&key.project, destination.kind)
             });
+            let is_counted = state.notices_calls(&key.project, CalleeKind::Service);
             caller.callees.retain(|name, (at, spec_hash)| {
                 let lasts = if *spec_hash == service.spec_hash { CALLEE_LASTS_MS } else { EDGE_LASTS_MS };
                 is_counted && now.since_ms(*at) <= lasts && sibling(state, service, name).is_some()
@@ -258,7 +275,8 @@ impl CallWatch {
             self.callers.get(&service.key).into_iter().flat_map(|caller| caller.of_kind(CalleeKind::Unresolved));
         let asked = names.filter(|(to, edge)| {
             let is_named = state.failing_calls(service).any(|call| call.destination == **to);
-            !is_named && !to.name.contains('.') && edge.readings > 1 && now.since_ms(edge.last_seen) <= MISTAKE_LASTS_MS
+            let is_current = edge.seen_in == service.spec_hash && now.since_ms(edge.last_seen) <= MISTAKE_LASTS_MS;
+            !is_named && !to.name.contains('.') && edge.readings > 1 && is_current
         });
         let asked = asked.filter(|(to, _)| !to.name.parse().is_ok_and(|name| sibling(state, service, &name).is_some()));
         let line = |(to, _): (&Destination, _)| {
@@ -270,17 +288,20 @@ impl CallWatch {
     pub(super) fn map(&self, state: &State, is_shown: impl Fn(&ProjectName) -> bool, now: Time) -> CallMap {
         let covered = self.began.map_or(0, |at| now.since_ms(at));
         let mut map = CallMap { period_ms: covered.min(PERIOD_MS - 60_000 + now.0 % 60_000), ..CallMap::default() };
+        let failing = self.failing_nodes.iter().filter(|(node, at)| {
+            now.since_ms(**at) <= COUNTING_FAILURE_LASTS_MS
+                && state.tasks_on(**node).any(|task| is_shown(&task.service.project))
+        });
+        map.failing_nodes = failing.map(|(node, _)| *node).collect();
         for (key, caller) in self.callers.iter().filter(|(key, _)| is_shown(&key.project)) {
             let Some(service) = state.service(key) else { continue };
             map.crowded.extend(caller.crowded_at.filter(|at| now.since_ms(*at) <= PERIOD_MS).map(|_| key.clone()));
-            let is_counted = state.counts_calls() || state.is_restricted_preview(&key.project);
             for (destination, edge) in &caller.edges {
                 let at = Context { state, caller: service, destination, now };
                 let stored = || state.failing_calls(service).find(|call| call.destination == *destination).cloned();
                 let failure =
                     self.failure(edge, at).or_else(stored).filter(|call| state.is_present_call(service, call));
-                if (is_counted || destination.kind == CalleeKind::Unresolved)
-                    && (failure.is_some() || is_remembered(edge, at))
+                if state.notices_calls(&key.project, destination.kind) && (failure.is_some() || is_remembered(edge, at))
                 {
                     let (caller, destination) = (key.clone(), destination.clone());
                     let (counts, idle_ms) = (edge.counts(now), now.since_ms(edge.last_seen));
@@ -308,7 +329,7 @@ impl Caller {
 fn is_remembered(edge: &Edge, at: Context<'_>) -> bool {
     let is_to_service = matches!(at.destination.kind, CalleeKind::Service | CalleeKind::Shared);
     let lasts = match (edge.seen_in == at.caller.spec_hash, edge.worked_in.is_some()) {
-        _ if is_to_service && at.callee().is_none() => return false,
+        _ if is_to_service && at.callee().is_none() || at.resolves_now() => return false,
         (true, true) if is_to_service => CALLEE_LASTS_MS,
         (false, false) => MISTAKE_LASTS_MS,
         (true, false) => PERIOD_MS - 60_000,

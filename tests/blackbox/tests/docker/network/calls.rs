@@ -1,6 +1,8 @@
 //! Wherry sees which service calls which without any help from them, and names the call behind a failure.
 
+use std::io::Write;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tests_blackbox::docker::dev::project;
@@ -52,6 +54,7 @@ fn connections_are_counted_exactly_also_beside_a_crawler_and_not_when_that_is_of
 
     (0..100).for_each(|_| drop(web.net.tcp(db)));
     web.net.udp((OUTSIDE, PORT));
+    assert!(web.net.connect((db.0, 0)).is_err(), "as a client does whose setting is empty");
     assert!(web.net.connect((db.0, 1)).is_err() && web.net.connect((secret.address, PORT)).is_err());
     eventually("all are counted", || is_counted(&to_db, "answered", 100) && is_counted("db:1", "refused", 1));
     assert!(is_counted(&to_db, "opened", 100) && is_counted(&format!("{OUTSIDE}:{PORT}/udp"), "opened", 1));
@@ -71,9 +74,28 @@ fn connections_are_counted_exactly_also_beside_a_crawler_and_not_when_that_is_of
     assert!(listed.out.lines().count() < 50 && listed.err.contains("p/web has more destinations"), "{}", listed.out);
     assert!(!host.ok("ctl get events -o json").contains("network-repaired"));
 
+    // A port scan fills the sets for calls inside the cluster, but only those of its own service.
+    let scanned = host.service_address("q/secret");
+    (2..700).for_each(|port| drop(secret.net.connect((scanned, port))));
+    drop(web.net.tcp(db));
+    eventually("the scan is too large", || host.sh("ctl top calls").err.contains("q/secret has more destinations"));
+    eventually("the other project is still counted", || is_counted(&to_db, "answered", 102));
+
     host.net.sh("nft flush ruleset");
     let has_table = || host.net.sh("nft list tables").contains("wherry_calls");
     eventually("the table is back", has_table);
+
+    // Another program holds a table of that name, so the node can neither read nor replace it.
+    let table = host.net.sh("nft list tables | grep wherry_calls");
+    let mut owner = host.net.enter(|| Command::new("nft").arg("-i").stdin(Stdio::piped()).spawn().expect("nft"));
+    let commands = owner.stdin.as_mut().expect("a pipe");
+    writeln!(commands, "delete {0}; add {0} {{ flags owner; }}", table.trim()).expect("nft reads");
+    eventually("the failure is reported", || host.sh("ctl top calls").err.contains("cannot count calls"));
+    host.sh("ctl top calls").expect(1);
+    // This closes its input, and the table goes with the process.
+    owner.wait().expect("nft exits");
+    eventually("the node counts again", || !host.sh("ctl top calls").err.contains("cannot count calls"));
+
     host.ok("ctl cluster settings --count-calls false");
     eventually("the table is gone", || !has_table());
     assert!(calls_to(&host, &to_db).is_empty());

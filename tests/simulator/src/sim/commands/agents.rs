@@ -120,6 +120,7 @@ pub(super) fn load(draw: &Draw<'_>, node: NodeId) -> LoadReport {
     LoadReport {
         calls,
         closed_ports,
+        cannot_count_calls: draw.chance(50),
         services: services.collect(),
         wake: Vec::from_iter(draw.maybe(100, || draw.service())),
         routes: responses(draw),
