@@ -12,6 +12,9 @@ use crate::paths::exited_server_hint;
 pub enum CallError {
     #[error("the cluster at {place} is unavailable: {cause}")]
     Unreachable { place: ClusterAddress, cause: String },
+    /// The server answers, but knows no leader.
+    #[error("the cluster at {place} is unavailable: {cause}")]
+    NoLeader { place: ClusterAddress, cause: String },
     #[error("you do not have permission to open the server's socket {socket}")]
     Forbidden { socket: PathBuf },
     /// A write that may or may not have been applied.
@@ -41,6 +44,13 @@ pub enum CallError {
     Failed { what: &'static str, message: String },
 }
 
+impl CallError {
+    /// Whether the call may succeed later, when a server is back or a leader has been elected.
+    pub fn may_pass(&self) -> bool {
+        matches!(self, CallError::Unreachable { .. } | CallError::NoLeader { .. } | CallError::Deadline { .. })
+    }
+}
+
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
         let message = error.to_string();
@@ -63,6 +73,8 @@ impl From<CallError> for Failure {
                 let add = command!("ctl context add {} --server HOST", name);
                 failure.hint(format!("if the server has a new address, run `{add}`"))
             }
+            CallError::NoLeader { .. } => Failure::new(Exit::Unreachable, message)
+                .hint("try again in a moment; if the problem lasts, check the servers with `ctl get servers --stale`"),
             CallError::Forbidden { .. } => Failure::new(Exit::Unreachable, message).hint("use `sudo ctl`"),
             CallError::OutcomeUnknown { .. } => {
                 Failure::new(Exit::TimedOut, message).hint("see `ctl ps` for the current state; it is safe to retry")

@@ -157,11 +157,10 @@ impl Logs {
 
     /// Decides whether to retry after an error. When following, retries forever and returns one notice of the outage.
     fn lose(&mut self, problem: CallError) -> Result<Option<v1::LogLines>, CallError> {
-        let passes = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
         let (follows, patience) = (self.follows(), self.client.read_deadline);
         let lost = self.lost.get_or_insert_with(|| Outage { since: Instant::now(), is_told: false });
         let is_long = lost.since.elapsed() >= patience;
-        if !passes || (is_long && !follows) {
+        if !problem.may_pass() || (is_long && !follows) {
             return Err(problem);
         }
         if !is_long || std::mem::replace(&mut lost.is_told, true) {

@@ -137,6 +137,11 @@ impl Client {
         }
     }
 
+    /// A client whose reads are repeated for at least this long, for the steps after a change has been accepted.
+    pub fn patient(&self, within: Duration) -> Client {
+        Client { read_deadline: self.read_deadline.max(within), ..self.clone() }
+    }
+
     /// The server's unix socket; `None` for a remote cluster.
     pub fn socket(&self) -> Option<&Path> {
         match &self.place {
@@ -260,8 +265,7 @@ impl Client {
         problem: CallError,
         lost_since: &mut Option<Instant>,
     ) -> Result<(), CallError> {
-        let may_pass = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
-        if !may_pass || lost_since.get_or_insert_with(Instant::now).elapsed() >= self.read_deadline {
+        if !problem.may_pass() || lost_since.get_or_insert_with(Instant::now).elapsed() >= self.read_deadline {
             return Err(problem);
         }
         sleep(RECONNECT_PAUSE).await;
@@ -283,6 +287,9 @@ impl Client {
         match status.code() {
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown if changes => {
                 CallError::OutcomeUnknown { what, cause: message }
+            }
+            Code::Unavailable if has_no_leader(status) => {
+                CallError::NoLeader { place: self.place.clone(), cause: message }
             }
             Code::Unavailable => CallError::Unreachable { place: self.place.clone(), cause: message },
             Code::DeadlineExceeded | Code::Cancelled => CallError::Deadline { what, after_s: within.as_secs() },

@@ -17,7 +17,7 @@ impl Client {
         let request = v1::GetSnapshotRequest { project: project.to_owned(), events, tasks: None };
         let snapshot = match self.call(request).await {
             // Without a leader, the last attempt either times out or is refused just before.
-            Err(error @ (CallError::Deadline { .. } | CallError::Unreachable { .. })) => {
+            Err(error) if error.may_pass() => {
                 return Err(Box::pin(self.missing_servers()).await.unwrap_or(error));
             }
             answer => answer?,

@@ -137,7 +137,7 @@ async fn await_release(
     let (waiting, mut goal) = (asked.waiting, goal(spec, answer));
     if !waiting.no_wait {
         say_awaited_exits(session, spec, answer);
-        goal.services.extend(Box::pin(restarted_dependants(client, spec, answer)).await?);
+        goal.services.extend(Box::pin(restarted_dependants(&client.patient(waiting.timeout), spec, answer)).await?);
     }
     if let After::Report(format) = asked.after {
         let exit = Box::pin(report::after_waiting(session, client, goal, answer, waiting, format)).await?;

@@ -9,6 +9,7 @@ pub mod readiness;
 #[cfg(test)]
 mod readiness_tests;
 pub mod report;
+mod watch;
 
 use std::time::Duration;
 
@@ -16,11 +17,10 @@ use proto::event::EventKind;
 use proto::hint::CommandLine;
 use proto::states::{NodeState, ServiceState, VolumeState};
 use proto::{command, v1};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
-use tokio_util::task::AbortOnDropHandle;
 
 use self::readiness::{ReadinessCheck, Rollback, Trouble, Verdict, WaitGoal};
+pub use self::watch::Watch;
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure, FailureKind};
 use crate::notice::NoticeKind;
@@ -31,9 +31,12 @@ use crate::session::Session;
 
 /// How often progress is redrawn and timeouts are checked.
 const TICK: Duration = Duration::from_millis(200);
+/// An ordinary election is over sooner.
+const OUTAGE_SHOWN_AFTER: Duration = Duration::from_secs(2);
+/// After an outage, the servers know only what was true before it, until the nodes have connected again.
+const NODES_REPORT_WITHIN: Duration = Duration::from_secs(5);
 /// Events searched for containers that had to be killed.
 const EVENTS_READ: u32 = 100;
-const WATCHING: &str = "watching the cluster's state";
 
 #[derive(Debug)]
 pub enum WaitOutcome {
@@ -45,54 +48,6 @@ pub enum WaitOutcome {
     /// The wait timed out with these items unfinished.
     TimedOut(Vec<Line>),
     Interrupted,
-}
-
-/// A stream of snapshots that reconnects by itself. Its background task is aborted on drop.
-#[derive(Debug)]
-pub struct Watch {
-    snapshots: mpsc::Receiver<Result<v1::Snapshot, CallError>>,
-    _reader: AbortOnDropHandle<()>,
-}
-
-impl Watch {
-    /// Watches one project, or all if `project` is empty.
-    pub fn new(client: &Client, project: &str, events: u32) -> Watch {
-        let (sender, snapshots) = mpsc::channel(1);
-        let reader = tokio::spawn(read(client.clone(), project.to_owned(), events, sender));
-        Watch { snapshots, _reader: AbortOnDropHandle::new(reader) }
-    }
-
-    /// The next snapshot. Fails if no server is reachable for the read timeout. Cancel-safe.
-    pub async fn next(&mut self) -> Result<v1::Snapshot, CallError> {
-        let ended = CallError::Failed { what: WATCHING, message: "ctl stopped receiving status updates".to_owned() };
-        self.snapshots.recv().await.unwrap_or(Err(ended))
-    }
-}
-
-async fn read(client: Client, project: String, events: u32, sender: mpsc::Sender<Result<v1::Snapshot, CallError>>) {
-    let mut lost_since: Option<Instant> = None;
-    loop {
-        let problem = match client.watch(&project, events).await {
-            Ok(mut stream) => loop {
-                match stream.message().await {
-                    Ok(Some(snapshot)) => {
-                        lost_since = None;
-                        client.learn(&snapshot);
-                        if sender.send(Ok(snapshot)).await.is_err() {
-                            return;
-                        }
-                    }
-                    Ok(None) => break client.stream_ended(),
-                    Err(status) => break client.stream_error(WATCHING, &status),
-                }
-            },
-            Err(problem) => problem,
-        };
-        if let Err(problem) = client.pause_to_reconnect(problem, &mut lost_since).await {
-            let _ = sender.send(Err(problem)).await;
-            return;
-        }
-    }
 }
 
 pub async fn until(
@@ -125,6 +80,9 @@ pub async fn until(
 }
 
 /// Shows the lines that `evaluate` makes of the latest snapshot, until it has an outcome. Also returns that snapshot.
+///
+/// The cluster goes on with the change while it elects a leader, so an outage ends the wait only with its timeout.
+/// Nothing is evaluated meanwhile: a container that was ready before the outage may have failed since.
 async fn follow(
     terminal: &mut Terminal,
     client: &Client,
@@ -133,7 +91,8 @@ async fn follow(
     mut evaluate: impl FnMut(&v1::Snapshot, u64) -> (Vec<Line>, Option<WaitOutcome>),
 ) -> Result<(WaitOutcome, Option<v1::Snapshot>), Failure> {
     let started = Instant::now();
-    let mut watch = Watch::new(client, project, EVENTS_READ);
+    let mut watch = Watch::through_outages(client, project, EVENTS_READ);
+    let (mut outage, mut trusted_from) = (None::<(Instant, CallError)>, started);
     let mut progress = Progress::default();
     let mut latest: Option<v1::Snapshot> = None;
     let mut ticks = interval(TICK);
@@ -141,24 +100,64 @@ async fn follow(
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     let ended = loop {
         tokio::select! {
-            snapshot = watch.next() => latest = Some(snapshot.inspect_err(|_| progress.clear(terminal))?),
+            next = watch.next() => match next {
+                Ok(snapshot) => {
+                    if let Some((since, _)) = outage.take() {
+                        trusted_from = Instant::now() + since.elapsed().min(NODES_REPORT_WITHIN);
+                    }
+                    latest = Some(snapshot);
+                }
+                Err(problem) if problem.may_pass() => {
+                    outage = Some((outage.map_or_else(Instant::now, |(since, _)| since), problem));
+                }
+                Err(problem) => {
+                    progress.clear(terminal);
+                    return Err(problem.into());
+                }
+            },
             _ = ticks.tick() => {}
             _ = sleep_until(started + timeout) => {
+                if let Some((_, problem)) = outage.take_if(|(since, _)| since.elapsed() >= client.read_deadline) {
+                    progress.clear(terminal);
+                    return Err(outcome_unknown(problem));
+                }
                 let (lines, _) = latest.as_ref().map(|s| evaluate(s, elapsed_ms(started))).unwrap_or_default();
                 break WaitOutcome::TimedOut(lines.into_iter().filter(|line| !line.settled).collect());
             }
             _ = &mut interrupt => break WaitOutcome::Interrupted,
         }
-        let Some(snapshot) = &latest else { continue };
         let now_ms = elapsed_ms(started);
+        if let Some((since, _)) = &outage {
+            if since.elapsed() >= OUTAGE_SHOWN_AFTER {
+                progress.show(terminal, &[reconnecting()], now_ms);
+            }
+            continue;
+        }
+        let Some(snapshot) = &latest else { continue };
         let (lines, outcome) = evaluate(snapshot, now_ms);
         progress.show(terminal, &lines, now_ms);
-        if let Some(outcome) = outcome {
+        if let Some(outcome) = outcome.filter(|_| Instant::now() >= trusted_from) {
             break outcome;
         }
     };
     progress.clear(terminal);
     Ok((ended, latest))
+}
+
+fn reconnecting() -> Line {
+    Line {
+        name: "servers".to_owned(),
+        state: "reconnecting".to_owned(),
+        count: String::new(),
+        reason: "they have no leader, or cannot be reached".to_owned(),
+        settled: false,
+    }
+}
+
+/// The timeout has passed during a long outage.
+fn outcome_unknown(problem: CallError) -> Failure {
+    let hint = "the cluster goes on with the change once its servers have a leader; see `ctl get servers --stale`";
+    Failure { hints: vec![hint.to_owned()], ..problem.into() }
 }
 
 /// Says how the canary steps of this change were judged, and which of them wait for an operator.

@@ -52,7 +52,7 @@ async fn until(
 ) -> Result<(), Failure> {
     let (began, mut told) = (Instant::now(), String::new());
     loop {
-        let found = find(client, project).await?;
+        let found = find(&client.patient(timeout.saturating_sub(began.elapsed())), project).await?;
         if is_done(found.as_ref())? {
             return Ok(());
         }

@@ -152,7 +152,7 @@ async fn stream(
 }
 
 fn cut_short(problem: CallError) -> Failure {
-    let is_cut = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
+    let is_cut = problem.may_pass();
     let failure = Failure::from(problem);
     if is_cut { failure.hint("some lines are missing; run the command again") } else { failure }
 }

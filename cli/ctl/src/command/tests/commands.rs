@@ -1,5 +1,7 @@
 //! Whole commands against a scripted server: what they send, what they print, how they end.
 
+use std::time::Duration;
+
 use proto::v1;
 use tonic::Status;
 
@@ -460,6 +462,47 @@ async fn version_says_who_answers() {
 }
 
 #[tokio::test]
+async fn a_container_does_not_count_as_steady_while_nobody_can_see_it() {
+    let just_started = |id, name| {
+        let mut task = v1::Task { created_at_unix_ms: NOW, ..task(id, name, "ready") };
+        task.status.as_mut().expect("it runs").started_at_unix_ms = Some(NOW);
+        task
+    };
+    let tasks = vec![just_started(11, "shop/web.1"), just_started(12, "shop/web.2")];
+    for (outage, exit) in [(Some(Status::unavailable("no leader")), 4), (None, 0)] {
+        let mut world = empty_world();
+        let timeout = if outage.is_some() { "3s" } else { "1m" };
+        world.script(|s| {
+            s.afterwards = Some(v1::Snapshot { tasks: tasks.clone(), ..running() });
+            (s.broken_watches, s.outage) = ([Status::unavailable("the leader has changed")].into(), outage);
+        });
+        assert_eq!(world.ctl(&format!("apply --timeout {timeout}")).await, exit, "{}", world.err.text());
+    }
+}
+
+#[tokio::test]
+async fn after_an_outage_the_nodes_get_time_to_report_what_has_failed() {
+    let mut world = empty_world();
+    world.script(|s| s.outage = Some(Status::unavailable("no leader")));
+    let fake = world.fake.clone();
+    let cluster = async {
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        fake.script.lock().expect("no test panics while it holds it").outage = None;
+        let has_reconnected = async {
+            while fake.snapshots.receiver_count() == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), has_reconnected).await.expect("ctl watches again");
+        // ctl has seen the state from before the outage, in which all is well.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        fake.snapshots.send_replace(shop(vec![service("shop/web", "starting", 2, 0)], vec![]));
+    };
+    let (exit, ()) = tokio::join!(world.ctl("apply --timeout 10s"), cluster);
+    assert_ne!(exit, 0, "{}", world.err.text());
+}
+
+#[tokio::test]
 async fn nobody_there_is_unreachable_with_the_remedy() {
     let dir = tempfile::tempdir().expect("temporary directory");
     for socket in [None, Some(dir.path().join("no.sock"))] {
@@ -479,8 +522,8 @@ async fn a_server_that_does_not_answer_is_a_timeout() {
     // It accepts and never says a word.
     let _listener = tokio::net::UnixListener::bind(&socket).expect("can listen");
     let mut client = crate::client::Client::connect(&socket).await.expect("connects");
-    client.read_deadline = std::time::Duration::from_millis(100);
-    client.change_deadline = std::time::Duration::from_millis(100);
+    client.read_deadline = Duration::from_millis(100);
+    client.change_deadline = Duration::from_millis(100);
     let read = crate::exit::Failure::from(client.snapshot("", 0).await.expect_err("no answer"));
     assert_eq!(read.exit, Exit::TimedOut);
     let change = client.delete_project("shop", false).await.expect_err("no answer");

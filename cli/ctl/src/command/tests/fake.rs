@@ -40,6 +40,10 @@ pub struct Script {
     pub watches: Vec<v1::WatchEventsRequest>,
     /// The items to send on each successive event stream.
     pub streams: VecDeque<Vec<Result<v1::EventBatch, Status>>>,
+    /// Each ends one watch of snapshots, after its first.
+    pub broken_watches: VecDeque<Status>,
+    /// If set, no further watch of snapshots opens after those.
+    pub outage: Option<Status>,
     pub logs: Vec<v1::LogChunk>,
     /// Overrides the default response to `Why`.
     pub why: Option<v1::WhyResponse>,
@@ -243,7 +247,13 @@ impl control_server::Control for Fake {
         &self,
         _: Request<v1::GetSnapshotRequest>,
     ) -> Result<Response<Self::WatchSnapshotStream>, Status> {
-        Ok(Response::new(Box::pin(WatchStream::new(self.snapshots.subscribe()).map(Ok))))
+        let snapshots = || WatchStream::new(self.snapshots.subscribe()).map(Ok);
+        let mut script = self.script.lock().expect("no test panics while it holds it");
+        match (script.broken_watches.pop_front(), script.outage.clone()) {
+            (Some(end), _) => Ok(Response::new(Box::pin(snapshots().take(1).chain(tokio_stream::once(Err(end)))))),
+            (None, Some(status)) => Err(status),
+            (None, None) => Ok(Response::new(Box::pin(snapshots()))),
+        }
     }
 
     async fn watch_events(

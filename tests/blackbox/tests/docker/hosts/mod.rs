@@ -5,6 +5,7 @@
 mod addresses;
 mod alerts;
 mod causes;
+mod election;
 mod engine_stop;
 mod fence;
 mod floating_address;
