@@ -207,7 +207,8 @@ mod tests {
         std::fs::write(layout.pid_file(Role::Agent), format!("{mine}\n")).expect("writes");
         assert_eq!(running(&layout, Role::Agent), None, "the number belongs to another program now");
         let agent = layout.agent.display().to_string();
-        let mut child = Command::new("sh").args(["-c", "sleep 60", "sh", &agent]).spawn().expect("starts");
+        let mut child =
+            Command::new("sh").args(["-c", "read line", "sh", &agent]).stdin(Stdio::piped()).spawn().expect("starts");
         std::fs::write(layout.pid_file(Role::Agent), child.id().to_string()).expect("writes");
         // What a process is called is known a moment after it began.
         let begun = std::time::Instant::now();
