@@ -154,10 +154,11 @@ impl Rules {
             return DataplaneStatus { endpoints: plan.table.revision, ..DataplaneStatus::default() };
         };
         let (mut kernel, wanted) = (kernel.lock_owned().await, Arc::clone(plan));
-        if !self.are_overlaps_due() && kernel.is_settled(plan) {
+        kernel.set_beacon(plan.table.gateway.zone.is_some().then(|| self.beacon(plan)));
+        if !self.are_overlaps_due() && kernel.probe_if_settled(plan) {
+            self.peers = kernel.peer_beacons();
             return self.status.clone();
         }
-        kernel.set_beacon(plan.table.gateway.zone.is_some().then(|| self.beacon(plan)));
         self.peers.clear();
         let work = tokio::task::spawn_blocking(move || kernel.reconcile(&wanted, &zone));
         let outcome = work.await.unwrap_or_else(|panic| Err(panic.into()));

@@ -16,6 +16,7 @@ use super::{conntrack, routes};
 /// inverted, because zone 0 belongs to this node's own forwarder and a range may begin at 10.0.0.0. A map would not do:
 /// a packet can miss it while the table is replaced, and that resets the connection.
 const SET_ZONE: &str = "ct original zone set @ll,72,16 ^ 0xffff";
+const EARLY_DEMUX: &str = "ipv4/ip_early_demux";
 /// Keeps loading and verifying the table quick. Further connections are reset.
 const UNZONED_MAX: usize = 20_000;
 
@@ -66,12 +67,17 @@ impl EntryZones {
         inet.chain("entry_zones", Some("filter hook prerouting priority -300"), &rules);
     }
 
+    /// What `disable_early_demux` sets.
+    pub(super) fn sysctl() -> Option<(String, &'static str)> {
+        HAS_ZONES.then(|| (EARLY_DEMUX.to_owned(), "0"))
+    }
+
     /// Once a reply has the client's port again, it can match a socket of this node's forwarder. With early
     /// demultiplexing, the kernel would assign it to that socket before routing, and it would never reach its entry node.
     ///
     /// Returns whether another program had turned it on again.
     pub(super) fn disable_early_demux(&mut self) -> io::Result<bool> {
-        let was_enabled = *HAS_ZONES && routes::set_sysctl("ipv4/ip_early_demux", "0")?;
+        let was_enabled = *HAS_ZONES && routes::set_sysctl(EARLY_DEMUX, "0")?;
         Ok(std::mem::replace(&mut self.has_disabled_early_demux, true) && was_enabled)
     }
 }

@@ -19,7 +19,7 @@ use super::conntrack;
 use super::egress::{self, RESTRICTED_CLIENT, RestrictedBuilds};
 use super::entry_zones::EntryZones;
 use super::nftables::{self, Table};
-use super::overlay::{Overlay, Tunnel, smallest_mtu};
+use super::overlay::{Overlay, Tunnel, loose_filter, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
 use super::routes::{self, NetDevice};
 use super::ruleset::{
@@ -70,7 +70,6 @@ pub struct Reconciled {
     pub repaired: Vec<&'static str>,
     pub overlay_problem: Option<String>,
     pub tunnel_mtu: Option<u32>,
-    /// By the address of each peer's bridge. Empty without a delegated zone.
     pub peer_beacons: BTreeMap<Ipv4Addr, Beacon>,
 }
 
@@ -95,21 +94,36 @@ impl Kernel {
         self.overlay.beacon = beacon;
     }
 
-    /// Whether `reconcile` would find nothing to do. It does not block. Tunnels always have work, because they are probed.
-    pub fn is_settled(&mut self, plan: &Arc<NetworkPlan>) -> bool {
-        let is_alone = plan.table.nodes.iter().all(|node| node.id == plan.node);
-        let Some((old, _)) = self.loaded.as_ref().filter(|(old, _)| is_alone && Arc::ptr_eq(&old.plan, plan)) else {
+    /// By the address of each peer's bridge. Empty without a delegated zone.
+    pub fn peer_beacons(&self) -> BTreeMap<Ipv4Addr, Beacon> {
+        self.overlay.beacon.map(|_| self.overlay.peer_beacons()).unwrap_or_default()
+    }
+
+    /// Returns true if `reconcile` would only probe the tunnels, and then does that itself. It does not block.
+    pub fn probe_if_settled(&mut self, plan: &Arc<NetworkPlan>) -> bool {
+        let Some((old, _)) = self.loaded.as_ref().filter(|(old, _)| Arc::ptr_eq(&old.plan, plan)) else {
             return false;
         };
         self.is_in_doubt |= self.commits.as_ref().is_none_or(|commits| commits.take() > 0);
-        self.is_complete &= !self.changes.take();
         // The kernel sends no notification for some of these.
-        let is_set = |(key, value): &(String, &str)| routes::has_sysctl(key, value).unwrap_or(false);
-        self.is_complete && !self.is_in_doubt && forwarding_sysctls(&old.bridge.name).iter().all(is_set)
+        let of_tunnels = [Some(loose_filter(&old.bridge.name)), EntryZones::sysctl()].into_iter().flatten();
+        let mut sysctls =
+            forwarding_sysctls(&old.bridge.name).into_iter().chain(of_tunnels.filter(|_| !old.tunnels.is_empty()));
+        let are_set = sysctls.all(|(key, value)| routes::has_sysctl(&key, value).unwrap_or(false));
+        self.note_changes();
+        self.is_complete && !self.is_in_doubt && are_set && self.overlay.probe_if_settled(plan)
+    }
+
+    fn note_changes(&mut self) {
+        if self.changes.take() {
+            self.is_complete = false;
+            self.overlay.doubt();
+        }
     }
 
     /// Returns `None` while the bridge does not exist. Runs no program unless the plan or our tables changed.
     pub fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone) -> io::Result<Option<Reconciled>> {
+        self.note_changes();
         self.is_complete = false;
         let Some(bridge) = plan.bridge.as_deref().map(routes::link_named).transpose()?.flatten() else {
             return Ok(None);
@@ -141,7 +155,7 @@ impl Kernel {
             repaired,
             overlay_problem,
             tunnel_mtu: smallest_mtu(&self.overlay.tunnels),
-            peer_beacons: plan.table.gateway.zone.as_ref().map(|_| self.overlay.peer_beacons()).unwrap_or_default(),
+            peer_beacons: self.peer_beacons(),
         }))
     }
 

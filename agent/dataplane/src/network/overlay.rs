@@ -1,7 +1,8 @@
 //! Tunnels to the other nodes: which there should be, their MTU, whether they work, and their entries in the kernel.
 //!
-//! A tunnel's entries are written when it changes, and those of a few tunnels again each second, in turn. That repairs
-//! them without reading back some thousand entries. `kernel` calls this, and loads the rules that go with it.
+//! A tunnel's entries are written when it changes. After the kernel has reported any change, those of a few tunnels are
+//! written again each second, in turn. That repairs them without reading back some thousand entries. Otherwise an idle
+//! node only pings its peers. `kernel` calls this, and loads the rules that go with it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,6 +16,7 @@ use proto::assignment::NodeNetwork;
 use proto::overlay::{OverlayNode, Transport};
 
 use super::beacon::Beacon;
+use super::changes::NeighbourChanges;
 use super::peer_probe::{PeerProbe, TunnelHealth};
 use super::plan::NetworkPlan;
 use super::routes::{self, NetDevice};
@@ -24,8 +26,10 @@ use super::wireguard::config::{Peer, Peers};
 use super::wireguard::{self, Launcher, Wanted, Wireguard, inner_address};
 
 const PROBE_EVERY: Duration = Duration::from_secs(1);
-/// Tunnels whose entries are written again with each probe.
+/// Tunnels whose entries are written again with one probe.
 const REWRITTEN: usize = 16;
+/// For the changes of which the kernel sends no notification.
+const REWRITE_EVERY: Duration = Duration::from_secs(10);
 /// What every IPv4 link carries.
 const MTU_MIN: u32 = 576;
 /// Where packets end that must be encrypted while WireGuard does not work.
@@ -56,6 +60,10 @@ pub(super) struct Overlay {
     encryption: Option<Result<u32, String>>,
     /// Which `REWRITTEN` tunnels are next.
     turn: usize,
+    /// How many more turns are due at once, and when the last one was.
+    turns_due: usize,
+    rewritten_at: Instant,
+    neighbours: NeighbourChanges,
     /// What the pings tell the peers.
     pub(super) beacon: Option<Beacon>,
 }
@@ -67,6 +75,15 @@ struct Device {
     local: Ipv4Addr,
     probe: PeerProbe,
     probed_at: Option<Instant>,
+}
+
+impl Device {
+    fn send_probes(&mut self, tunnels: &[Tunnel], beacon: Option<Beacon>) {
+        if self.probed_at.is_none_or(|at| at.elapsed() >= PROBE_EVERY / 2) {
+            self.probe.send(tunnels.iter().map(|tunnel| (tunnel.network.gateway, tunnel.mtu)), beacon);
+            self.probed_at = Some(Instant::now());
+        }
+    }
 }
 
 impl Tunnel {
@@ -92,16 +109,55 @@ impl Overlay {
             wireguard,
             encryption: None,
             turn: 0,
+            turns_due: 0,
+            rewritten_at: Instant::now(),
+            neighbours: NeighbourChanges::default(),
             beacon: None,
         }
     }
 
     /// Works out `tunnels` anew if the nodes have changed or a probe is due. Returns whether `write` should follow.
     pub(super) fn plan(&mut self, plan: &NetworkPlan) -> bool {
-        if self.planned.as_ref().is_some_and(|(nodes, at)| *nodes == plan.table.nodes && at.elapsed() < PROBE_EVERY) {
+        if !self.is_due(plan) {
             return false;
         }
         self.planned = Some((plan.table.nodes.clone(), Instant::now()));
+        self.tunnels = self.present_tunnels(plan);
+        true
+    }
+
+    /// Has all entries written again, because another program may have changed them.
+    pub(super) fn doubt(&mut self) {
+        self.turns_due = self.tunnels.len().div_ceil(REWRITTEN);
+    }
+
+    /// Sends the probes if they are due, and nothing else is. Returns false if `plan` and `write` have work instead.
+    pub(super) fn probe_if_settled(&mut self, plan: &NetworkPlan) -> bool {
+        if !self.is_due(plan) || self.device.is_none() && self.tunnels.is_empty() {
+            return true;
+        }
+        // WireGuard sends no notifications.
+        if self.is_rewrite_due() || self.encryption.is_some() || Some(self.present_tunnels(plan)) != self.written {
+            return false;
+        }
+        self.planned = Some((plan.table.nodes.clone(), Instant::now()));
+        self.device.iter_mut().for_each(|device| device.send_probes(&self.tunnels, self.beacon));
+        true
+    }
+
+    fn is_due(&self, plan: &NetworkPlan) -> bool {
+        self.planned.as_ref().is_none_or(|(nodes, at)| *nodes != plan.table.nodes || at.elapsed() >= PROBE_EVERY)
+    }
+
+    fn is_rewrite_due(&mut self) -> bool {
+        if self.device.as_ref().is_some_and(|device| self.neighbours.take(device.vxlan.links())) {
+            self.doubt();
+        }
+        self.turns_due > 0 || self.rewritten_at.elapsed() >= REWRITE_EVERY
+    }
+
+    /// With what the probes have shown so far, and the MTU of each path.
+    fn present_tunnels(&mut self, plan: &NetworkPlan) -> Vec<Tunnel> {
         self.device.iter_mut().for_each(|device| device.probe.receive());
         let own = own_node(plan);
         let tunnel = |peer: &OverlayNode| {
@@ -112,14 +168,13 @@ impl Overlay {
             let mtu = room.saturating_sub(OVERHEAD_BYTES).clamp(MTU_MIN, CONTAINER_MTU);
             Some(Tunnel { network: peer.network, host, transport, mtu, health })
         };
-        self.tunnels = plan.table.nodes.iter().filter_map(tunnel).collect();
-        true
+        plan.table.nodes.iter().filter_map(tunnel).collect()
     }
 
     /// Puts the tunnels into the kernel, and probes them. Returns whether another program had removed something.
     pub(super) fn write(&mut self, plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
         let was_replaced = self.update_encryption(plan)?;
-        let mut written = self.written.take();
+        let (is_rewriting, mut written) = (self.is_rewrite_due(), self.written.take());
         let (Some(local), Some(mtu), Some(ranges)) =
             (self.local_address(plan), smallest_mtu(&self.tunnels), plan.table.ranges)
         else {
@@ -143,11 +198,14 @@ impl Overlay {
             (device.vxlan, written) = (Vxlan::open(plan.cluster, bridge, local)?, None);
         }
         let (mut repaired, written) = (!is_plugged_in || was_replaced, written.unwrap_or_default());
-        self.turn = (self.turn + 1) % self.tunnels.len().div_ceil(REWRITTEN);
+        if is_rewriting {
+            self.turn = (self.turn + 1) % self.tunnels.len().div_ceil(REWRITTEN);
+            (self.turns_due, self.rewritten_at) = (self.turns_due.saturating_sub(1), Instant::now());
+        }
         let (before, wanted) = (by_gateway(&written), by_gateway(&self.tunnels));
         for (at, tunnel) in self.tunnels.iter().enumerate() {
             let old = before.get(&tunnel.network.gateway);
-            if at / REWRITTEN != self.turn && old == Some(&tunnel) {
+            if !(is_rewriting && at / REWRITTEN == self.turn) && old == Some(&tunnel) {
                 continue;
             }
             let (host, via) = match (tunnel.transport, &self.encryption) {
@@ -164,10 +222,7 @@ impl Overlay {
         }
         repaired |=
             route_back_to_entry(device.vxlan, plan.network.gateway, bridge, placeholder, mtu)? && !written.is_empty();
-        if device.probed_at.is_none_or(|at| at.elapsed() >= PROBE_EVERY / 2) {
-            device.probe.send(self.tunnels.iter().map(|tunnel| (tunnel.network.gateway, tunnel.mtu)), self.beacon);
-            device.probed_at = Some(Instant::now());
-        }
+        device.send_probes(&self.tunnels, self.beacon);
         self.written = Some(self.tunnels.clone());
         Ok(repaired)
     }
@@ -262,6 +317,11 @@ fn route_to(host: Ipv4Addr) -> Option<(IpAddr, u32)> {
     Some((socket.local_addr().ok()?.ip(), rustix::net::sockopt::ip_mtu(&socket).ok()?))
 }
 
+/// The packets of a client of another node's published port arrive by the bridge. Strict filtering would refuse them.
+pub(super) fn loose_filter(bridge: &str) -> (String, &'static str) {
+    (format!("ipv4/conf/{bridge}/rp_filter"), "2")
+}
+
 /// Replies to a client that came in by another node's published port go back to that node, not straight to the client.
 fn route_back_to_entry(
     vxlan: Vxlan,
@@ -270,8 +330,8 @@ fn route_back_to_entry(
     placeholder: Ipv4Addr,
     mtu: u32,
 ) -> io::Result<bool> {
-    // Such a client's packets arrive by the bridge, which strict reverse path filtering would refuse.
-    let has_set_filter = routes::set_sysctl(&format!("ipv4/conf/{}/rp_filter", bridge.name), "2")?;
+    let (key, value) = loose_filter(&bridge.name);
+    let has_set_filter = routes::set_sysctl(&key, value)?;
     // With the interface in the rule, the tunnel's outer packet, which has the same mark, is not routed into the tunnel.
     let marked = vec![
         RuleAttribute::Iifname(bridge.name.clone()),

@@ -86,6 +86,11 @@ impl Vxlan {
         Ok(Vxlan { bridge: bridge.index, device })
     }
 
+    /// The indexes of the links that have its entries.
+    pub(super) fn links(self) -> [u32; 2] {
+        [self.bridge, self.device]
+    }
+
     /// Packets leave by the link `via` or not at all, if one is given. Returns whether an entry was missing.
     pub(super) fn put_peer(self, peer: &NodeNetwork, host: Ipv4Addr, via: Option<u32>, mtu: u32) -> io::Result<bool> {
         let [neighbour, in_bridge, mut in_device] = self.entries(peer.gateway, node_mac(peer.gateway));
