@@ -117,7 +117,7 @@ leftovers-after: ## compare it with what was noted; fails if something was left
 figures: ## the figures of docs/measured.md, on a release build; SECTIONS="peers memory" for some; needs root
 	@tests/scripts/figures $(SECTIONS)
 
-bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log flood writes restart replicas names network rules routes awake shipping idle peers"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log flood writes restart replicas names network rules routes calls awake shipping idle hosts peers"
 	@tests/scripts/bench $(PARTS)
 
 sync-standby-bench: ## pgbench with a synchronous standby, as a ratio to a pair that is set up by hand; VERSION=18 for that PostgreSQL; needs root

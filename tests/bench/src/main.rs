@@ -9,6 +9,7 @@ mod calls;
 mod engine;
 mod fleet;
 mod flood;
+mod hosts;
 mod idle;
 mod log;
 mod many_services;
@@ -37,11 +38,11 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "flood", "writes", "restart", "replicas", "names", "network",
-    "rules", "routes", "calls", "awake", "shipping", "idle", "peers",
+    "rules", "routes", "calls", "awake", "shipping", "idle", "hosts", "peers",
 ];
 /// These only drive and observe other processes, so an unoptimised `bench` can measure a release build.
 const OBSERVING: &[&str] =
-    &["peers", "idle", "restart", "replicas", "names", "awake", "shipping", "network", "calls", "fleet"];
+    &["peers", "idle", "restart", "replicas", "names", "awake", "shipping", "network", "calls", "fleet", "hosts"];
 
 fn main() -> ExitCode {
     // The other processes of the part `flood`.
@@ -124,6 +125,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "engine" => engine::run(report),
         "scale" => return scale::run(report),
         "fleet" => return fleet::run(report),
+        "hosts" => return hosts::run(report),
         "streams" => return streams::run(report),
         "shipping" => return shipping::run(report),
         "flood" => return flood::run(report),
