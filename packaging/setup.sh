@@ -149,6 +149,23 @@ install_packages() {
   hash -r
 }
 
+# Under cgroup v2, a cgroup passes its controllers on only while it has no processes of its own. In a container, all
+# are in the top one, so no container within it could get a memory limit. Only a machine's real root has no cgroup.type.
+delegate_cgroups() {
+  local top=/sys/fs/cgroup attempt pid controllers
+  [[ -w $top/cgroup.type ]] || return 0
+  read -ra controllers <"$top/cgroup.controllers"
+  mkdir -p "$top/outer"
+  # A process may be started while the others are moved.
+  for ((attempt = 0; attempt < 20; attempt++)); do
+    for pid in $(<"$top/cgroup.procs"); do
+      echo "$pid" >"$top/outer/cgroup.procs" || true
+    done
+    echo "${controllers[*]/#/+}" >"$top/cgroup.subtree_control" && return
+  done 2>/dev/null
+  die "this container's cgroup controllers cannot be passed on to a Docker Engine" "start the container with --privileged"
+}
+
 # Starts the Docker Engine unless it answers already, and waits until it does.
 start_engine() {
   engine_answers && return
@@ -161,6 +178,7 @@ start_engine() {
     systemctl start docker || true
   else
     # No service manager, as in many containers: by hand, and it outlives this script.
+    delegate_cgroups
     setsid dockerd </dev/null >"$log" 2>&1 &
   fi
   for ((waited = 0; waited < 60; waited++)); do
