@@ -31,6 +31,7 @@ mod log_history;
 mod logs;
 mod names;
 mod network;
+mod pipeline;
 mod ports;
 mod predecessor;
 mod previews;
