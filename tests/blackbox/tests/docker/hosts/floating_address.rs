@@ -1,4 +1,4 @@
-//! The guide's configuration for keepalived moves an address away from a host that drains, and from one that is lost.
+//! The manual's configuration for keepalived moves an address away from a host that drains, and from one that is lost.
 
 use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::daemon::Daemon;
