@@ -44,6 +44,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     add_dependencies(&mut explained, state, service, &causes);
     add_calls(&mut explained, state, service, &causes);
     super::calls::add_callers(&mut explained, state, service);
+    explained.detail.extend(earlier_rollback(state, service, wall).filter(|_| slot.is_none()));
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(orchestrator_engine::admission::registrations::unlisted(state, service));
     explained.detail.extend(super::warnings::of_service(state, key).iter().map(|text| format!("warning: {text}")));
@@ -84,6 +85,13 @@ fn of_present(
     };
     let next = words::steps(state, service, causes, retry.unwrap_or_else(|| told.next.to_string()), now);
     Explanation { cause: format!("it failed {when}: {}", told.cause), next: next.into(), ..told }
+}
+
+/// A rollback that is no longer the cause still tells that the service's last update has not arrived.
+fn earlier_rollback(state: &State, service: &Service, wall: Wall) -> Option<String> {
+    let rollout = service.rollout.as_ref().filter(|_| causes::is_rollback_history(state, service))?;
+    let (release, when) = (rollout.back.as_ref()?.of, ago(rollout.began_at, wall));
+    Some(format!("its last update, in release {release}, was rolled back ({when})"))
 }
 
 /// A dependency that is down is the cause if nothing else is wrong. Otherwise it is a detail, unless it is named already.

@@ -70,9 +70,13 @@ pub(crate) fn is_rollback_history(state: &State, service: &Service) -> bool {
     };
     let mut releases = state.project(&service.key.project).into_iter().flat_map(|project| &project.releases);
     let is_later = |one: &Release| one.number > back.of && one.origin == Origin::Applied && one.at >= rollback.began_at;
+    // An apply of the restored file makes no release.
+    let is_accepted =
+        |one: &Release| one.accepted && matches!(one.origin, Origin::RolledBack { of, .. } if of == back.of);
     let has_begun =
         |call: &FailingCall| call.since > rollback.began && call.is_needed() && state.is_present_call(service, call);
-    rollback.is_done() && (releases.any(is_later) || state.failing_calls(service).any(has_begun))
+    rollback.is_done()
+        && (releases.any(|one| is_later(one) || is_accepted(one)) || state.failing_calls(service).any(has_begun))
 }
 
 /// The service whose failure has rolled a release back. Released servers have stored it only in the rollback's `cause`.
