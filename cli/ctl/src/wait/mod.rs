@@ -136,7 +136,9 @@ async fn follow(
         let Some(snapshot) = &latest else { continue };
         let (lines, outcome) = evaluate(snapshot, now_ms);
         progress.show(terminal, &lines, now_ms);
-        if let Some(outcome) = outcome.filter(|_| Instant::now() >= trusted_from) {
+        // The servers have decided these themselves.
+        let is_certain = |it: &WaitOutcome| matches!(it, WaitOutcome::RolledBack(_) | WaitOutcome::Superseded(_));
+        if let Some(outcome) = outcome.filter(|it| is_certain(it) || Instant::now() >= trusted_from) {
             break outcome;
         }
     };
@@ -156,8 +158,8 @@ fn reconnecting() -> Line {
 
 /// The timeout has passed during a long outage.
 fn outcome_unknown(problem: CallError) -> Failure {
-    let hint = "the cluster goes on with the change once its servers have a leader; see `ctl get servers --stale`";
-    Failure { hints: vec![hint.to_owned()], ..problem.into() }
+    Failure::from(problem)
+        .lines(["the cluster has accepted the change, and goes on with it once its servers work".to_owned()])
 }
 
 /// Says how the canary steps of this change were judged, and which of them wait for an operator.

@@ -46,5 +46,6 @@ fn an_apply_outlasts_an_election_and_says_so_if_it_times_out_during_one() {
     until_whole(&cluster);
     let hasty = apply_through_an_outage(&cluster, "q", "24s");
     assert!([3, 4].contains(&hasty.exit) && hasty.err.contains("ctl get servers --stale"), "{hasty:?}");
+    assert!(hasty.err.contains("has accepted the change"), "{hasty:?}");
     assert!(!hasty.err.contains("ctl dev") && !hasty.err.contains("not running"), "{hasty:?}");
 }
