@@ -83,6 +83,15 @@ pub fn cache() -> PathBuf {
     std::env::var_os("XDG_CACHE_HOME").filter(|dir| !dir.is_empty()).map_or_else(home, PathBuf::from)
 }
 
+/// Builds an image that `tests/servers/build` makes only on request, unless the machine has it.
+#[track_caller]
+pub fn build_server(name: &str) {
+    let script = format!("{}/servers/build", crate::TESTS_DIR);
+    // Tests that start together build it once.
+    let built = std::process::Command::new("flock").args([&script, &script, name]).status();
+    assert!(built.expect("the script runs").success(), "`tests/servers/build {name}` has failed");
+}
+
 /// A number from the environment for the long form of a test, or else the short form's.
 pub fn amount(variable: &str, short: u64) -> u64 {
     let text = std::env::var(variable).ok();

@@ -2,7 +2,6 @@
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
 use super::netns::Netns;
@@ -14,10 +13,7 @@ const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// The image of version 15 or 18, which is built if the machine lacks it.
 pub fn image(major: u64) -> String {
     if major == 18 {
-        let script = format!("{}/servers/build", crate::TESTS_DIR);
-        // Tests that start together build it once.
-        let built = Command::new("flock").args([&script, &script, "postgres-18"]).status();
-        assert!(built.expect("the script runs").success(), "PostgreSQL 18 does not build");
+        super::build_server("postgres-18");
     }
     format!("wherry-test/postgres:{major}")
 }

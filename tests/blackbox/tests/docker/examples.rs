@@ -1,5 +1,5 @@
 //! Promise: every Compose file of `examples/` starts as it stands. The shop and the stack have tests of their own: `shop`,
-//! `stack`.
+//! `stack`. The Django and Go examples are in `sources::stacks`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,7 +21,7 @@ fn every_example_has_a_test() {
     names.sort();
     assert_eq!(
         names,
-        ["frontend-backend", "grpc", "hello", "polyglot", "shop", "stack"],
+        ["django", "frontend-backend", "go", "grpc", "hello", "polyglot", "shop", "stack"],
         "an example that is not started by a test"
     );
 }

@@ -12,6 +12,7 @@ mod limits;
 mod needs;
 mod options;
 mod renames;
+mod stacks;
 mod three_hosts;
 mod untrusted;
 mod variables;
