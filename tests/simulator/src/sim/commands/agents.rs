@@ -118,9 +118,9 @@ pub(super) fn load(draw: &Draw<'_>, node: NodeId) -> LoadReport {
     });
     let (calls, closed_ports) = super::calls::reported(draw, node);
     LoadReport {
+        cannot_count_calls: calls.is_empty(),
         calls,
         closed_ports,
-        cannot_count_calls: draw.chance(50),
         services: services.collect(),
         wake: Vec::from_iter(draw.maybe(100, || draw.service())),
         routes: responses(draw),

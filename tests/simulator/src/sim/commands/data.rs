@@ -1,13 +1,15 @@
 //! Makes up commands about volumes, their copies, and shipped images.
 
+use std::sync::Arc;
+
 use orchestrator::engine::Command;
 use orchestrator::engine::command::VolumeAction;
-use orchestrator::engine::copies::Group;
+use orchestrator::engine::copies::{Group, wal};
 use orchestrator::engine::model::copies::{
     BackupTarget, CopyChange, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
 };
-use orchestrator::engine::model::wal::{Destination, Position, Shipment, WalChange};
-use orchestrator::engine::model::{ArtifactChange, Grantee, VolumeKey};
+use orchestrator::engine::model::wal::{Destination, Position, Shipment, WalChange, WalLog};
+use orchestrator::engine::model::{ArtifactChange, Grantee, Volume, VolumeKey};
 use proto::artifact::Manifest;
 use proto::revision::Uid;
 use proto::spec::Retention;
@@ -55,6 +57,12 @@ const WAL: u64 = 50;
 
 pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let has_lost = draw.state.volumes().any(|volume| draw.state.is_volume_lost(volume));
+    // Few volumes have a log, and only such a one can be stopped.
+    let is_shipped_in_vain = |it: &&Arc<Volume>| *it.wal != WalLog::default() && wal::keep_ms(draw.state, it).is_none();
+    if let Some(volume) = draw.state.volumes().find(is_shipped_in_vain).filter(|_| draw.chance(100)) {
+        let change = CopyChange::Wal { set: Group::of_one(volume).set(), change: WalChange::Stopped };
+        return Command::ChangeCopies { change: Box::new(change) };
+    }
     // Choice 13 is a promotion, and 16 adopts snapshots. Few States accept either.
     let choice = match () {
         () if draw.state.recovery().is_some() && draw.chance(300) => 16,
