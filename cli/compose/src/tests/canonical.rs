@@ -77,11 +77,10 @@ fn every_example_and_every_key_means_the_same_again() {
     assert!(accepted > 150, "only {accepted} of the keys' manifests were accepted");
     for path in paths("../../examples", |path| path.ends_with("compose.yaml")) {
         let dir = path.parent().expect("it is in a directory");
-        assert!(
-            is_the_same_again(&options(Input::File("compose.yaml".into()), dir), &Disk, &path),
-            "{}",
-            path.display()
-        );
+        // The example of Django takes its secrets from variables.
+        let env = world().env("DB_PASSWORD", "password").env("SECRET_KEY", "key").env;
+        let options = LoadOptions { env, ..options(Input::File("compose.yaml".into()), dir) };
+        assert!(is_the_same_again(&options, &Disk, &path), "{}", path.display());
     }
 }
 
