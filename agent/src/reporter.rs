@@ -35,6 +35,10 @@ pub struct Outbox {
     waiting: BTreeMap<TaskId, Vec<TaskStatus>>,
     sent: Option<Batch>,
     number: u64,
+    /// The batch in flight left nothing in the queue.
+    took_all: bool,
+    has_backlog: bool,
+    has_first_list: bool,
 }
 
 impl Reporter {
@@ -71,6 +75,24 @@ impl Outbox {
         !self.waiting.is_empty()
     }
 
+    /// Call when a session begins. What waits then is the backlog.
+    pub fn begin_session(&mut self) {
+        self.has_backlog = self.has_waiting();
+    }
+
+    /// Call once the statuses reflect a full list of the containers. What the first list has found joins the backlog.
+    pub fn note_listed(&mut self) {
+        if !std::mem::replace(&mut self.has_first_list, true) {
+            self.has_backlog = self.has_waiting() || self.sent.is_some();
+            self.took_all &= !self.has_waiting();
+        }
+    }
+
+    /// Whether the servers may still lack what happened before this session, or before the agent started.
+    pub fn has_backlog(&self) -> bool {
+        self.has_backlog || !self.has_first_list
+    }
+
     /// The next batch; `None` if one is in flight or the queue is empty.
     pub fn take(&mut self) -> Option<Batch> {
         if self.sent.is_some() || self.waiting.is_empty() {
@@ -83,6 +105,7 @@ impl Outbox {
             reports.extend(statuses.into_iter().map(|status| (task, status)));
         }
         self.number += 1;
+        self.took_all = self.waiting.is_empty();
         let batch = Batch { number: self.number, reports };
         self.sent = Some(batch.clone());
         Some(batch)
@@ -93,6 +116,7 @@ impl Outbox {
         let ours = self.sent.as_ref().is_some_and(|batch| batch.number == number);
         if ours {
             self.sent = None;
+            self.has_backlog &= !self.took_all;
         }
         ours
     }
@@ -175,5 +199,22 @@ mod tests {
         assert_eq!(first.reports.len(), BATCH_MAX);
         outbox.acknowledged(first.number);
         assert_eq!(outbox.take().unwrap().reports.len(), 3);
+    }
+
+    #[test]
+    fn a_backlog_lasts_until_all_of_it_is_acknowledged_and_later_statuses_are_none() {
+        let mut outbox = Outbox::default();
+        assert!(outbox.has_backlog(), "nothing is known before the first list");
+        outbox.note_listed();
+        assert!(!outbox.has_backlog());
+        (0..=BATCH_MAX).for_each(|task| outbox.put(TaskId(task as u64), status(1)));
+        outbox.begin_session();
+        for _ in 0..2 {
+            let batch = outbox.take().unwrap();
+            outbox.put(TaskId(0), status(batch.number + 1));
+            assert!(outbox.has_backlog());
+            outbox.acknowledged(batch.number);
+        }
+        assert!(outbox.has_waiting() && !outbox.has_backlog());
     }
 }

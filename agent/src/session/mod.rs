@@ -380,6 +380,7 @@ impl<'a> Connection<'a> {
         // Reports from the time without a server are out of date.
         while self.session.load.try_recv().is_ok() {}
         let reporter = self.session.reporter.clone();
+        reporter.lock().begin_session();
         let link = self.session.link.clone();
         let renewed = link.renewed();
         tokio::pin!(renewed);
@@ -442,6 +443,7 @@ impl<'a> Connection<'a> {
             assignment_revision,
             seen_revision: self.intake.seen_revision(),
             mark: self.intake.mark(),
+            has_backlog: self.session.reporter.lock().has_backlog(),
         };
         self.send(v1::agent_message::Message::Heartbeat(beat)).await
     }

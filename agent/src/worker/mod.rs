@@ -399,6 +399,9 @@ impl Worker {
                 self.act(&set, action);
             }
         }
+        if self.observed.is_complete() {
+            self.parts.reporter.lock().note_listed();
+        }
         self.probes.follow(&set, &self.memory, self.now());
         let is_real = self.parts.runtime.access().is_some();
         let (searches, bridge) =

@@ -316,11 +316,14 @@ impl Control for Api {
         let (call, request) = admit_change(request)?;
         let (mut states, is_filtered) = (self.state.clone(), request.tasks.is_some());
         let snapshot_of = self.snapshots(&self.present(), &call, request);
+        let mut caught_up = self.switchboard.caught_up();
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             loop {
+                let current = caught_up.borrow_and_update().clone();
                 let state = states.borrow_and_update().clone();
-                let answer = snapshot_of(&state);
+                let lagging_nodes = snapshot::lagging_nodes(&state, &current);
+                let answer = snapshot_of(&state).map(|rest| v1::Snapshot { lagging_nodes, ..rest });
                 let is_over = answer.is_err();
                 let is_looping = |service: &v1::Service| !service.degraded_by.is_empty() && !service.only_requests_fail;
                 let has_loop = answer.as_ref().is_ok_and(|snapshot| snapshot.services.iter().any(is_looping));
@@ -333,6 +336,7 @@ impl Control for Api {
                 tokio::select! {
                     () = tokio::time::sleep(snapshot::UNSTABLE_EVERY), if has_loop => {}
                     changed = states.changed() => if changed.is_err() { return },
+                    Ok(()) = caught_up.changed() => tokio::time::sleep(snapshot::CAUGHT_UP_EVERY).await,
                     () = sender.closed() => return,
                 }
             }

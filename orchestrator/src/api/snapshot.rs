@@ -26,6 +26,15 @@ pub(super) const FILTERED_EVERY: std::time::Duration = std::time::Duration::from
 /// How often a watch looks again while a service is in a crash loop, whose end changes nothing in State.
 pub(super) const UNSTABLE_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 
+/// After an election all nodes catch up at once, which a watch sends as few snapshots.
+pub(super) const CAUGHT_UP_EVERY: std::time::Duration = std::time::Duration::from_millis(50);
+
+/// The ids of the nodes whose tasks may not be as State says. An agent that cannot reach Docker sees little of them.
+pub(super) fn lagging_nodes(state: &State, caught_up: &std::collections::BTreeSet<NodeId>) -> Vec<String> {
+    let is_lagging = |node: &Node| !caught_up.contains(&node.info.id) || !node.conditions.engine_problem.is_empty();
+    state.nodes().filter(|node| is_lagging(node)).map(|node| node.info.id.to_string()).collect()
+}
+
 /// The whole cluster, or some projects, without events. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(
     state: &State,
@@ -59,6 +68,7 @@ pub(super) fn snapshot(
         volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v, wall)).collect(),
         servers,
         events: Vec::new(),
+        lagging_nodes: Vec::new(),
     })
 }
 

@@ -432,6 +432,9 @@ impl Session {
                 self.lineage.take(&self.dispatcher.raft, &self.dispatcher.state, &beat).await?;
                 let _ = self.dispatcher.leases.send(LeaseEvent::Heard(self.node));
                 self.dispatcher.clocks.hear(self.node, beat.at_unix_ms);
+                if !beat.has_backlog {
+                    self.dispatcher.switchboard.note_caught_up(self.node, self.id);
+                }
                 let has = (Revision(beat.assignment_revision), Revision(beat.endpoint_revision));
                 if !self.takes_changes {
                     self.dispatcher.loaded().insert(self.node, has.1);

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// Messages that may wait for a slow operator.
 const CHUNKS_WAITING: usize = 4;
@@ -67,6 +67,7 @@ impl Feed {
 struct Inner {
     next: AtomicU64,
     tables: Mutex<Tables>,
+    caught_up: watch::Sender<BTreeSet<NodeId>>,
 }
 
 #[derive(Debug, Default)]
@@ -88,9 +89,27 @@ impl Switchboard {
         self.inner.tables.lock()
     }
 
-    /// Registers a node's session, replacing any previous one.
+    /// Registers a node's session, unless a later one has been faster.
     pub fn plug(&self, node: NodeId, session: SessionId, sender: mpsc::Sender<v1::ServerMessage>) {
-        self.tables().sessions.insert(node, (session, sender));
+        let mut tables = self.tables();
+        if tables.sessions.get(&node).is_some_and(|(s, _)| *s > session) {
+            return;
+        }
+        tables.sessions.insert(node, (session, sender));
+        self.inner.caught_up.send_if_modified(|nodes| nodes.remove(&node));
+    }
+
+    /// Records that State has all the statuses that the node had when this session began.
+    pub fn note_caught_up(&self, node: NodeId, session: SessionId) {
+        let tables = self.tables();
+        if tables.sessions.get(&node).is_some_and(|(s, _)| *s == session) {
+            self.inner.caught_up.send_if_modified(|nodes| nodes.insert(node));
+        }
+    }
+
+    /// The nodes whose tasks are as State says. A reader must take this before State, which may be older otherwise.
+    pub fn caught_up(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.inner.caught_up.subscribe()
     }
 
     pub fn has_session(&self, node: NodeId) -> bool {
@@ -102,6 +121,7 @@ impl Switchboard {
         let mut tables = self.tables();
         if tables.sessions.get(&node).is_some_and(|(s, _)| *s == session) {
             tables.sessions.remove(&node);
+            self.inner.caught_up.send_if_modified(|nodes| nodes.remove(&node));
             tables.know_images.remove(&node);
             tables.node_streams.unplug(node);
             tables.questions.retain(|_, (asked, _)| *asked != node);
@@ -266,5 +286,23 @@ mod tests {
         let (board, _agent, _, mut feed) = opened().await;
         board.unplug(NODE, SessionId(1));
         assert_eq!(feed.next().await, None);
+    }
+
+    #[test]
+    fn only_the_latest_session_of_a_node_catches_up_and_only_while_it_lasts() {
+        let (board, (sender, _messages)) = (Switchboard::default(), mpsc::channel(1));
+        let has_caught_up = || board.caught_up().borrow().contains(&NODE);
+        board.plug(NODE, SessionId(2), sender.clone());
+        board.plug(NODE, SessionId(1), sender.clone());
+        board.note_caught_up(NODE, SessionId(1));
+        assert!(!has_caught_up());
+        board.note_caught_up(NODE, SessionId(2));
+        board.unplug(NODE, SessionId(1));
+        assert!(has_caught_up());
+        board.plug(NODE, SessionId(3), sender);
+        assert!(!has_caught_up());
+        board.note_caught_up(NODE, SessionId(3));
+        board.unplug(NODE, SessionId(3));
+        assert!(!has_caught_up());
     }
 }

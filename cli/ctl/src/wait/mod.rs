@@ -34,6 +34,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// An ordinary election is over sooner.
 const OUTAGE_SHOWN_AFTER: Duration = Duration::from_secs(2);
 /// After an outage, the servers know only what was true before it, until the nodes have connected again.
+/// Servers up to 0.4.0 do not say which nodes those are.
 const NODES_REPORT_WITHIN: Duration = Duration::from_secs(5);
 /// Events searched for containers that had to be killed.
 const EVENTS_READ: u32 = 100;

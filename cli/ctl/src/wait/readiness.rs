@@ -204,8 +204,10 @@ impl ReadinessCheck {
             _ => format!("{}/{}", service.ready.min(service.replicas), service.replicas),
         };
         let awaits_exit = self.goal.once.contains(name) && service.state() == Some(ServiceState::Running);
+        let lagging = self.lagging_node(snapshot, name).map(|node| format!("waiting for node {node} to report"));
         let reason = match service.reason.as_str() {
             _ if settled => "",
+            "" if let Some(words) = &lagging => words,
             "" if awaits_exit => "waiting for it to exit",
             reason => reason,
         };
@@ -341,7 +343,7 @@ impl ReadinessCheck {
         }
         let Some(wanted) = self.goal.services.get(name) else { return false };
         if service.rollout.as_ref().is_some_and(|rollout| rollout.awaits_promotion) {
-            return true;
+            return self.lagging_node(snapshot, name).is_none();
         }
         // Only the server knows the count of a global or autoscaled service. Zero eligible nodes is no success.
         let wanted = &if service.global || service.scaling.is_some() { service.replicas } else { *wanted };
@@ -361,7 +363,14 @@ impl ReadinessCheck {
         }
         let counts = service.runs() && service.ready >= *wanted && service.current >= *wanted;
         let ports = service.ports.iter().all(is_published);
-        counts && ports && self.current(snapshot, name).all(|t| self.holds(t, snapshot.at_unix_ms, now_ms))
+        let holds = self.current(snapshot, name).all(|t| self.holds(t, snapshot.at_unix_ms, now_ms));
+        counts && ports && holds && self.lagging_node(snapshot, name).is_none()
+    }
+
+    /// A node on which one of the service's tasks was last reported as ready, and may have failed since.
+    fn lagging_node<'a>(&self, snapshot: &'a v1::Snapshot, name: &str) -> Option<&'a str> {
+        let mut ready = self.current(snapshot, name).filter(|task| task.state() == Some(TaskState::Ready));
+        ready.find(|task| snapshot.lagging_nodes.contains(&task.node)).map(|task| task.node_name.as_str())
     }
 
     fn troubles(&self, snapshot: &v1::Snapshot, now_ms: u64) -> Vec<(TroubleKind, Trouble)> {

@@ -63,6 +63,17 @@ fn a_lost_task_is_waited_for_only_until_it_is_replaced() {
 }
 
 #[test]
+fn a_ready_task_counts_only_once_its_node_has_caught_up_with_the_leader() {
+    let mut snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![task(1, "shop/web.1", "ready")]);
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
+    snapshot.lagging_nodes = vec![snapshot.tasks[0].node.clone()];
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(assess.lines(&snapshot, 0)[0].reason, "waiting for node alpha to report");
+    snapshot.lagging_nodes = vec!["a node without its tasks".into()];
+    assert_eq!(assess.assess(&snapshot, 0), Verdict::Done);
+}
+
+#[test]
 fn an_earlier_snapshot_says_nothing() {
     let mut snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![task(1, "shop/web.1", "ready")]);
     snapshot.revision = 1;

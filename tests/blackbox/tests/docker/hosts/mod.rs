@@ -14,4 +14,5 @@ pub mod receivers;
 mod service;
 mod shutdown;
 mod silence;
+mod stale_reports;
 mod volumes;
