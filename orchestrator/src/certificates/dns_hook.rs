@@ -31,7 +31,13 @@ pub(super) async fn run(data_dir: &Path, verb: &str, record: &str, value: &str) 
     }
     command.args([verb, &format!("{record}."), value]);
     command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
-    let why = match tokio::time::timeout(DONE_WITHIN, command.status()).await {
+    let status = async {
+        let mut hook = command.spawn()?;
+        // The hook must not inherit the server's protection against a lack of memory.
+        let _ = hook.id().map(|pid| std::fs::write(format!("/proc/{pid}/oom_score_adj"), "0"));
+        hook.wait().await
+    };
+    let why = match tokio::time::timeout(DONE_WITHIN, status).await {
         Ok(Ok(status)) if status.success() => return Ok(()),
         Ok(Ok(status)) => format!("failed with {status}; the program's output is in the leader's log"),
         Ok(Err(error)) => format!("cannot be run: {error}"),
