@@ -385,6 +385,8 @@ fn describe_earlier_run(state: &State, of: &Task, wall: Wall) -> String {
     let how = if end.message.is_empty() { "the container exited" } else { &end.message };
     let again = match status.started_at.map(|at| at.0.saturating_sub(end.at.0)) {
         None => String::new(),
+        // The exit is that of the last run.
+        Some(0) if status.phase == Phase::Exited => String::new(),
         Some(0) => "; started again immediately".to_owned(),
         Some(ms) => format!("; started again {} later", span(ms)),
     };
