@@ -316,8 +316,10 @@ fn complete(shell: &str, words: &[OsString]) -> ExitCode {
 }
 
 /// The error for a Docker-style command that ctl lacks, with the equivalents to use.
-fn elsewhere(word: &str, ours: &[&str]) -> Failure {
-    Failure::usage(format!("there is no `{}`", command!("ctl {}", word))).hint(format!("use `{}`", ours.join("` or `")))
+fn elsewhere(theirs: &'static str, ours: &[&str]) -> Failure {
+    // The words are from our own table, and a value would be quoted as one argument.
+    let theirs = command!("ctl {}", proto::hint::CommandLine::fill(theirs, &[]));
+    Failure::usage(format!("there is no `{theirs}`")).hint(format!("use `{}`", ours.join("` or `")))
 }
 
 /// Prints clap's output: help and version to stdout, errors to stderr.

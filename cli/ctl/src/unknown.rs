@@ -146,6 +146,13 @@ mod tests {
     }
 
     #[test]
+    fn another_tools_words_are_repeated_as_they_are_typed() {
+        for (theirs, _) in OF_OTHER_TOOLS {
+            assert_eq!(crate::elsewhere(theirs, &[]).message, format!("there is no `ctl {theirs}`"));
+        }
+    }
+
+    #[test]
     fn what_is_named_exists() {
         assert_eq!(said("ctl pause web"), "use `ctl stop SERVICE`");
         assert!(said("ctl aply").contains("'apply'"));

@@ -26,7 +26,7 @@ pub enum ClusterCommand {
     Upgrade(ClusterUpgradeArgs),
     /// Join this host to a cluster as a node; with a server token, the host also becomes a server
     Join(ClusterJoinArgs),
-    /// Remove Wherry's programs, containers and cluster data from this host; volumes are kept
+    /// Stop Wherry on this host, and remove its containers and cluster data; volumes are kept
     Leave(ClusterLeaveArgs),
     /// While the servers are down, let a database on this host commit without its synchronous standby
     #[command(after_help = RELEASE_COMMITS_HELP)]
@@ -206,7 +206,7 @@ pub struct ClusterUpgradeArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct InstallArgs {
-    /// Install only the binary, in DIR/bin, for a host that is set up with --dir
+    /// For a host that is set up with --dir: only the binary in DIR/bin, and no systemd units
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
 }

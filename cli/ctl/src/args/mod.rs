@@ -117,7 +117,7 @@ pub enum Command {
     UpdateImages(UpdateImagesArgs),
     /// Open the web console, or publish it for your team
     Console(ConsoleArgs),
-    /// List projects, services, tasks, nodes, ...
+    /// List projects, services, tasks, nodes and more
     Get(GetArgs),
     /// List tasks (containers) and the nodes that they run on
     Ps(PsArgs),
