@@ -143,7 +143,9 @@ fn build_table_names(node: NodeId) -> [String; 2] {
 fn build_tables(node: NodeId, bridge: &str, table: &EndpointTable, exempt: &BTreeSet<String>) -> [Table; 2] {
     let [mut inet, mut frames] = build_table_names(node).map(Table::new);
     inet.set("blocked", flow_set!(64, "1h"), [""; 0]);
-    inet.chain("block", None, &format!("meta l4proto {{ tcp, udp }} update @blocked {OUTGOING}\n{REJECT}"));
+    // The host's own multicast, such as that of systemd-resolved, comes back from the bridge as if a step had sent it.
+    let record = format!("meta pkttype host meta l4proto {{ tcp, udp }} update @blocked {OUTGOING}");
+    inet.chain("block", None, &format!("{record}\n{REJECT}"));
     // Steps ask the host's resolvers themselves, and those are often private or at the metadata address.
     let resolvers = "meta l4proto { tcp, udp } th dport 53 accept";
     let source = format!("iifname \"{bridge}\" meta mark & {EXEMPT_MARK} == 0");

@@ -62,6 +62,10 @@ fn a_build_reaches_a_private_mirror_only_after_the_hinted_command() {
     eventually("the build is restricted", is_restricted);
     host.engine.docker(&["exec", "free", "sh", "-c", &call(own)]);
     guest.tcp((own, PORT));
+    // As systemd-resolved does on each interface. The group of all hosts needs no joining.
+    host.net.sh("ip route add 224.0.0.1 dev docker0; bash -c 'echo >/dev/udp/224.0.0.1/5355'");
+    let rules = host.net.sh("nft list ruleset");
+    assert!(!rules.contains("224.0.0.1 "), "the host's multicast counts as a step's call: {rules}");
     let other = format!("services: {{app: {{build: {{dockerfile_inline: \"FROM {IMAGE}\\nRUN nc {SWITCH} 7001\"}}}}}}");
     host.write("other.yaml", &other);
     host.refuses("DOCKER_HOST=unix:///nonexistent ctl apply -p other -f other.yaml", "Connection refused");
