@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Boots, reaches and watches the two virtual machines. Sourced by `run`, which sets `image`, `qemu` and `work`.
+# Boots, reaches and watches the virtual machines. Sourced by `run`, which sets `image`, `qemu` and `work`.
 : "${image:?}" "${qemu:?}" "${work:?}"
 
 fail() {
@@ -51,15 +51,19 @@ wire() {
   # ssh finds its configuration by the user's account, whatever HOME is.
   printf '#!/bin/sh\nexec %s -F %s "$@"\n' "$(command -v ssh)" "$work/ssh_config" >"$work/bin/ssh"
   chmod +x "$work/bin/ssh"
-  for n in 1 2; do
+  for n in 1 2 3; do
     ip tuntap add "tap$n" mode tap
     ip link set "tap$n" up master switch
-    cp --sparse=always "$image/disk" "$work/disk$n"
+    new_disk "$n"
     printf 'Host host%s\n  HostName 10.89.0.%s\n' "$n" "$n" >>"$work/ssh_config"
   done
   printf 'Host *\n  IdentityFile %s\n  UserKnownHostsFile %s\n  StrictHostKeyChecking accept-new\n  LogLevel ERROR\n' \
     "$image/key" "$work/known_hosts" >>"$work/ssh_config"
   export PATH=$work/bin:$PATH
+}
+
+new_disk() {
+  cp --sparse=always "$image/disk" "$work/disk$1"
 }
 
 # power_on N [KERNEL-OPTION]

@@ -1,0 +1,99 @@
+# shellcheck shell=bash
+# shellcheck disable=SC2016  # the machines' shells expand what is in single quotes
+# The steps in which one of three servers fails, or is starved by a container. Each needs `tutorial` before it.
+: "${here:?}" "${work:?}"
+
+# The number of the machine that runs a service's one ready replica.
+machine_of() {
+  ctl get tasks -p "${1%/*}" -o json |
+    jq -er --arg service "$1" 'first(.items[] | select(.service == $service and .state == "ready") | .node | ltrimstr("host"))'
+}
+
+# runs_elsewhere SERVICE N
+runs_elsewhere() {
+  local now
+  now=$(machine_of "$1") && [[ $now != "$2" ]]
+}
+
+has_three_nodes() {
+  [[ $(ctl get nodes -o json | jq '[.items[] | select(.state == "ready")] | length') == 3 ]]
+}
+
+leading_machine() {
+  ctl get servers -o json | jq -er '.items[] | select(.role == "leader") | .hostname | ltrimstr("host")'
+}
+
+# The container calls the switch, which a host that is cut off from the other two still reaches.
+fence() {
+  local old calls
+  ctl apply -f "$here/fenced.yaml" --timeout 15m
+  old=$(machine_of fenced/one)
+  within 120 "the container calls" grep -q "^10.89.0.$old /fenced" "$work/received"
+  nft "table bridge cut { chain between { type filter hook forward priority 0; iif tap$old drop; oif tap$old drop; }; }"
+  within 600 "it is replaced" runs_elsewhere fenced/one "$old"
+  within 120 "the replacement calls" grep -q "^10.89.0.[^$old] /fenced" "$work/received"
+  [[ -z $(on "$old" 'docker ps -qf name=fenced-one') ]] || fail "the old container still runs"
+  nft delete table bridge cut
+  within 600 "host$old is back" has_three_nodes
+  calls=$(grep /fenced "$work/received" | uniq)
+  (($(wc -l <<<"$calls") == 2)) || fail "the two containers took turns: $calls"
+  ctl delete project fenced --yes
+}
+
+query() {
+  ctl exec bank/db -- psql -h 127.0.0.1 -U postgres -qAtc "$1"
+}
+
+is_in_sync() {
+  ctl get volumes -p bank -o json | jq -e 'any(.items[].standby; .in_sync)' && has sync query 'select sync_state from pg_stat_replication'
+}
+
+# The database's host loses its power right after a commit.
+postgres_failover() {
+  local old
+  ctl apply -f "$here/bank.yaml" --timeout 20m
+  within 900 "the follower is in sync" is_in_sync
+  old=$(machine_of bank/db)
+  query 'create table payments as select generate_series(1, 1000)'
+  cut_power "$old"
+  within 900 "the follower is promoted" runs_elsewhere bank/db "$old"
+  within 300 "the commit is there" has 1000 query 'select count(*) from payments'
+  query 'insert into payments values (0)'
+  power_on "$old"
+  until_booted "$old"
+  within 600 "host$old is back" has_three_nodes
+  within 900 "a new follower is in sync" is_in_sync
+  has abandoned ctl volume list -p bank
+  has 1001 query 'select count(*) from payments'
+  ctl delete project bank --volumes --yes
+}
+
+# The servers' term, which each election raises, and the processes of Wherry and Docker on a machine.
+control_plane() {
+  ctl get servers -o json | jq '[.items[].term] | max'
+  on "$1" 'systemctl show --value -p MainPID wherry-server wherry-agent wherry-dataplane docker'
+}
+
+is_busiest() {
+  ctl top --no-stream -o json | jq -e '.items | max_by(.cpu_millis) | (.name | startswith("hogs/cpu")) and .cpu_millis > 500'
+}
+
+# On the leader's host, a container takes all of the processor, and then another all of the memory.
+hogs() {
+  local n before
+  within 600 "all hosts are there" has_three_nodes
+  n=$(leading_machine)
+  before=$(control_plane "$n")
+  HOST=host$n ctl apply -f "$here/hogs.yaml" --timeout 15m
+  ctl exec hogs/cpu touch /go
+  within 300 "top names the container" is_busiest
+  # The length of the load is the subject of this test.
+  sleep 60
+  [[ $(control_plane "$n") == "$before" ]] || fail "a busy processor has disturbed the servers: $(ctl events)"
+  ctl stop hogs/cpu
+
+  ctl exec hogs/memory touch /go
+  within 600 "the cause is named" has 'the host ran out of memory' ctl why hogs/memory
+  [[ $(control_plane "$n") == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
+  ctl delete project hogs --yes
+}
