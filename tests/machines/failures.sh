@@ -6,7 +6,7 @@
 # The number of the machine that runs a service's one ready replica.
 machine_of() {
   ctl get tasks -p "${1%/*}" -o json |
-    jq -er --arg service "$1" 'first(.items[] | select(.service == $service and .state == "ready") | .node | ltrimstr("host"))'
+    jq -er --arg service "${1#*/}" 'first(.items[] | select(.service == $service and .state == "ready") | .node | ltrimstr("host"))'
 }
 
 # runs_elsewhere SERVICE N
@@ -45,7 +45,8 @@ query() {
 }
 
 is_in_sync() {
-  ctl get volumes -p bank -o json | jq -e 'any(.items[].standby; .in_sync)' && has sync query 'select sync_state from pg_stat_replication'
+  ctl get volumes -p bank -o json | jq -e 'any(.items[].standby; .in_sync)' &&
+    [[ $(query 'select sync_state from pg_stat_replication') == sync ]]
 }
 
 # The database's host loses its power right after a commit.

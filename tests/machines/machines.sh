@@ -54,16 +54,12 @@ wire() {
   for n in 1 2 3; do
     ip tuntap add "tap$n" mode tap
     ip link set "tap$n" up master switch
-    new_disk "$n"
+    cp --sparse=always "$image/disk" "$work/disk$n"
     printf 'Host host%s\n  HostName 10.89.0.%s\n' "$n" "$n" >>"$work/ssh_config"
   done
   printf 'Host *\n  IdentityFile %s\n  UserKnownHostsFile %s\n  StrictHostKeyChecking accept-new\n  LogLevel ERROR\n' \
     "$image/key" "$work/known_hosts" >>"$work/ssh_config"
   export PATH=$work/bin:$PATH
-}
-
-new_disk() {
-  cp --sparse=always "$image/disk" "$work/disk$1"
 }
 
 # power_on N [KERNEL-OPTION]

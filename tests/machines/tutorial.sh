@@ -1,25 +1,13 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2016  # the machines' shells expand what is in single quotes
 # The steps that follow docs/tutorial.md from one new machine to three, with a preview and a confined build.
+# They need machines that no other step has used.
 # The cluster's own CA stands in for Let's Encrypt, Gitea for GitHub, and MinIO for S3.
 : "${root:?}" "${work:?}" "${tarball:?}" "${gitea:?}"
 
 shop=$work/shop
 forge=https://10.89.0.254:3000
 export GIT_CONFIG_GLOBAL=$work/.gitconfig GIT_SSL_CAINFO=$work/gitea/ca.pem
-
-# Replaces the machines that earlier steps have used.
-new_machines() {
-  local n
-  for n in 1 2; do
-    cut_power "$n"
-    new_disk "$n"
-    power_on "$n"
-  done
-  rm -rf "$work/known_hosts" "$work/.config"
-  until_booted 1
-  until_booted 2
-}
 
 tutorial() {
   prepare_tutorial
@@ -96,7 +84,7 @@ prepare_tutorial() {
     -e 's|https://hooks.slack.com/.*|http://10.89.0.254:8080/team|' "$root/docs/tutorial.md" >"$work/tutorial.md"
 }
 
-# follow FROM UNTIL: carries out the blocks between the lines that begin so, as tests/docker/tutorial.rs does.
+# follow FROM UNTIL: carries out the blocks between the lines that begin so, as the Docker test `tutorial` does.
 follow() {
   local line info block is_inside=
   : >"$work/printed"
