@@ -1,4 +1,4 @@
-# Builds and publishes a release for a tag such as v0.4.0. See "Releasing" in CONTRIBUTING.md.
+# Builds and publishes a release for a tag such as v0.5.0. See "Releasing" in CONTRIBUTING.md.
 name: release
 
 on:

@@ -247,7 +247,7 @@ rotation, back up the key file from one of the servers.";
 const ADD_HELP: &str = "\
 EXAMPLES
   ctl cluster add root@host2 root@host3 --server
-  ctl cluster add ada@pi --from wherry-0.4.0-linux-aarch64.tar.gz --label disk=sd
+  ctl cluster add ada@pi --from wherry-0.5.0-linux-aarch64.tar.gz --label disk=sd
 
 All hosts are checked before any is changed. The default is `--allow cluster`,
 which lets the cluster's admin decide which projects get host paths and other
@@ -256,7 +256,7 @@ privileges on the new host.";
 const UPGRADE_HELP: &str = "\
 EXAMPLES
   ctl cluster upgrade                   upgrade all hosts to this version
-  ctl cluster upgrade root@host1 root@host2 --from wherry-0.4.0-linux-x86_64.tar.gz
+  ctl cluster upgrade root@host1 root@host2 --from wherry-0.5.0-linux-x86_64.tar.gz
   ./wherry cluster upgrade --local      upgrade this host from an unpacked
                                         tarball
 
