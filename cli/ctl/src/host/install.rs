@@ -2,9 +2,12 @@
 //!
 //! All of them are in the program, so a host needs only that one file. Nothing is started here.
 
+use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use rustix::fs::{Advice, fadvise};
 
 use super::files;
 use super::layout::Layout;
@@ -12,12 +15,17 @@ use crate::args::Shell;
 use crate::complete;
 use crate::exit::{Failure, cannot};
 
-const UNITS: [(&str, &str); 3] = [
+const UNITS: [(&str, &str); 4] = [
     ("etc/systemd/system/wherry-server.service", include_str!("../../../../packaging/systemd/wherry-server.service")),
     ("etc/systemd/system/wherry-agent.service", include_str!("../../../../packaging/systemd/wherry-agent.service")),
     (
         "etc/systemd/system/wherry-dataplane.service",
         include_str!("../../../../packaging/systemd/wherry-dataplane.service"),
+    ),
+    // An administrator's own drop-in comes later in the alphabet, and so overrides this one.
+    (
+        "etc/systemd/system/system.slice.d/10-wherry.conf",
+        include_str!("../../../../packaging/systemd/system-slice.conf"),
     ),
 ];
 /// Where each shell looks when a command is first completed.
@@ -81,6 +89,8 @@ impl Installation {
         for (shell, path) in COMPLETIONS.into_iter().filter(|_| self.owns_ctl()) {
             files::write(&root.join(path), complete::script(shell, "ctl".as_ref(), root)?.as_bytes(), 0o644)?;
         }
+        // Cached pages belong to the cgroup that touched them first, and `MemoryMin=` spares only a unit's own.
+        let _ = File::open(&self.program).map(|program| fadvise(program, 0, None, Advice::DontNeed));
         Ok(())
     }
 
