@@ -407,6 +407,9 @@ impl Command {
             Command::ReportConditions { conditions, .. } if conditions.is_reverted => {
                 proto_model::compat::versions::REVERTED_NODES
             }
+            Command::ReportConditions { conditions, .. } if conditions.out_of_memory => {
+                proto_model::compat::versions::MEMORY_STALLS
+            }
             Command::ReportConditions { conditions, .. } if !conditions.sync.is_empty() => {
                 proto_model::compat::versions::SYNC_STANDBY
             }

@@ -277,7 +277,7 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
             if state.is_engine_down(volume.key.node) {
                 told.next = format!(
                     "{}; if Docker does not come back, {way_out}",
-                    super::lost::start_docker(&state.node_name(volume.key.node))
+                    super::lost::start_docker(state, volume.key.node)
                 )
                 .into();
             }

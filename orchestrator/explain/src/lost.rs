@@ -30,7 +30,14 @@ pub(super) fn stays_complete(state: &State, task: &Task) -> bool {
             .is_some_and(|s| s.spec_hash == task.spec_hash && !s.is_global() && !s.is_one_off())
 }
 
-pub(super) fn start_docker(host: &str) -> String {
+pub(super) fn start_docker(state: &State, node: NodeId) -> String {
+    let host = state.node_name(node);
+    if state.node(node).is_some_and(|node| node.conditions.out_of_memory) {
+        // A restart would stop every container.
+        return format!(
+            "wait until the kernel of {host} has killed a process; then give the service that took the memory a `mem_limit`"
+        );
+    }
     format!("run `sudo systemctl restart docker` on {host}")
 }
 
@@ -44,7 +51,7 @@ pub(super) fn without_engine(state: &State, service: &Service, task: &Task) -> O
         Some(held) => held,
         None => "the task is replaced as soon as another node can run it".to_owned(),
     };
-    Some(format!("{what}. To bring Docker back, {}", start_docker(&node.info.hostname)))
+    Some(format!("{what}. To bring Docker back, {}", start_docker(state, node.info.id)))
 }
 
 /// The reason beside a task on a lost node.

@@ -137,7 +137,7 @@ pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool
             format!(
                 "running containers stay on this node. The others are replaced on other nodes, unless their data \
                  is on this node. To bring Docker back, {}",
-                super::lost::start_docker(host)
+                super::lost::start_docker(state, id)
             )
             .into(),
         ),

@@ -592,6 +592,7 @@ impl Session {
         let state = self.dispatcher.state.borrow().clone();
         conditions.is_reverted |= self.is_reverted.load(Ordering::Relaxed);
         conditions.is_reverted &= state.version() >= proto::compat::versions::REVERTED_NODES;
+        conditions.out_of_memory &= state.version() >= proto::compat::versions::MEMORY_STALLS;
         conditions.unlisted_tasks.clear();
         crate::engine::copies::sync::admit_reports(&state, self.node, &mut conditions.sync);
         crate::engine::admission::registrations::withhold_excess(&state, self.node, &mut conditions);

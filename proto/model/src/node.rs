@@ -144,6 +144,9 @@ pub struct NodeConditions {
     /// `engine_problem` is a failure of the data plane, and Docker answers. Since State version 11.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dataplane_failed: bool,
+    /// Docker hangs because the host is out of memory, as `engine_problem` says. Since State version 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub out_of_memory: bool,
     /// Which disk is nearly full; empty if none is. Since State version 11.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub disk_warning: String,

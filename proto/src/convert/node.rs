@@ -40,6 +40,7 @@ mirror!(NodeConditions {
     gateway_problem: same,
     disk_warning: same,
     dataplane_failed: same,
+    out_of_memory: same,
     closed_ports: list,
     exports: map,
     registrations: via(registrations_to, registrations_from),

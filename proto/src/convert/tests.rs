@@ -268,6 +268,7 @@ fn conditions() -> NodeConditions {
         kept_volumes: Vec::new(),
         shutting_down: true,
         dataplane_failed: true,
+        out_of_memory: true,
         disk_warning: "little is free".to_owned(),
         exports: [("loki".to_owned(), crate::spec::samples::export_status())].into(),
         registrations: [(TaskId(8), vec![crate::spec::samples::registration()])].into(),

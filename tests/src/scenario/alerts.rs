@@ -55,6 +55,10 @@ impl World {
                 let engine_problem = "cannot load its rules".to_owned();
                 (self.id(name)?, NodeConditions { engine_problem, dataplane_failed: true, ..Default::default() })
             }
+            ["memory-stall", name] => {
+                let engine_problem = "the host ran out of memory".to_owned();
+                (self.id(name)?, NodeConditions { engine_problem, out_of_memory: true, ..Default::default() })
+            }
             ["disk-filling", name] => {
                 (self.id(name)?, NodeConditions { disk_warning: "little is free".to_owned(), ..Default::default() })
             }

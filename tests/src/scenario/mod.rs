@@ -369,6 +369,7 @@ impl World {
                     value.clone_into(&mut status.container_id);
                 }
                 "exit" => status.exit_code = Some(parse(value)?),
+                "oom-killed" => status.oom_killed = parse(value)?,
                 "failures" => status.failures_in_a_row = parse(value)?,
                 "retry" => status.retry_at = Some(Wall(self.now.0 + parse::<u64>(value)?)),
                 "message" => status.message = value.replace('_', " "),

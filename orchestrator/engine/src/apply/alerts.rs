@@ -4,7 +4,7 @@
 //! An alert is marked as fired and queued for its channels by one command. So a new leader neither forgets it nor fires
 //! it again; it only repeats a delivery that its predecessor did not live to record.
 
-use proto_model::compat::versions::OUTAGES;
+use proto_model::compat::versions::{MEMORY_STALLS, OUTAGES};
 use proto_model::id::{NodeId, ProjectName, ServiceKey, Slot};
 use proto_model::limits::{ALERT_CHANNELS_MAX, SILENCES_MAX};
 use proto_model::revision::Wall;
@@ -214,11 +214,14 @@ pub(super) fn accept_rollbacks(state: &mut State, name: &ProjectName, after_rele
 }
 
 /// Called when a node's Docker stops or its host shuts down: the exits that this causes are no crashes. A loop that has
-/// been told of is kept, or it would get a false all-clear.
+/// been told of is kept, or it would get a false all-clear. So are kills for memory, before each of which Docker may hang.
 pub(super) fn forget_failures_on(state: &mut State, node: NodeId) {
     let untold = state.tasks_on(node).filter(|task| !state.alerts.has_told_of_crashes(&task.service));
     for key in Vec::from_iter(untold.map(|task| (task.service.clone(), task.slot))) {
-        state.alerts.failures.remove(&key);
+        let last = state.alerts.failures.get(&key).and_then(|failures| failures.last.last());
+        if state.version < MEMORY_STALLS || !last.is_some_and(|(_, is_for_memory)| *is_for_memory) {
+            state.alerts.failures.remove(&key);
+        }
     }
 }
 

@@ -168,3 +168,5 @@ pub const IMAGE_UPDATES: u32 = 13;
 pub const DELETED_VOLUMES: u32 = 13;
 /// State knows which services call each other and which calls fail, and previews and builds from Git are restricted.
 pub const CALLS: u32 = 13;
+/// A node says when Docker hangs for lack of memory, and the kills that end this count as crashes.
+pub const MEMORY_STALLS: u32 = 13;

@@ -246,6 +246,7 @@ fn odd_conditions(draw: &Draw<'_>) -> NodeConditions {
         gateway_problem: problem(),
         shutting_down: draw.chance(100),
         dataplane_failed: draw.is_odd(),
+        out_of_memory: draw.is_odd(),
         disk_warning: problem(),
         closed_ports: Vec::from_iter(draw.maybe(200, || ClosedPort {
             task: draw.task(),
