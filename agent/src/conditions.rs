@@ -33,10 +33,14 @@ pub(crate) async fn keep(
             let named = tokio::task::spawn_blocking(move || port_holder::named(&status.gateway_problem)).await;
             gateway_problem = named.unwrap_or_else(|_| reported.clone());
         }
-        let engine_problem = first_of(of_worker.engine_problem, of_host.engine);
+        let engine_problem = match of_host.out_of_memory {
+            true => "the host ran out of memory; `ctl top` shows what takes it".to_owned(),
+            false => first_of(of_worker.engine_problem, of_host.engine),
+        };
         let now = NodeConditions {
             dataplane_failed: engine_problem.is_empty() && !status.failure.is_empty(),
             engine_problem: first_of(engine_problem, status.failure),
+            out_of_memory: of_host.out_of_memory,
             disk_problem: of_host.disk,
             disk_warning: of_host.disk_warning,
             closed_ports: closed_ports.borrow_and_update().clone(),

@@ -1,5 +1,5 @@
-//! Looks every few seconds for what will stop this node from working: a Docker Engine that hangs, a full disk, a
-//! certificate that is not renewed. The findings become conditions of the node.
+//! Looks every few seconds for what will stop this node from working: a Docker Engine that hangs, a lack of memory,
+//! a full disk, a certificate that is not renewed. The findings become conditions of the node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use crate::disks::diagnosis::Diagnosis;
 use crate::disks::file_systems::{Directories, FileSystem};
 use crate::ledger::Ledger;
 use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::thrashing::Thrashing;
 use crate::view::View;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -24,10 +25,12 @@ const FREE_MIN_BYTES: u64 = 128 << 20;
 const AMPLE_BYTES: u64 = 50 << 30;
 const DAY_MS: u64 = 86_400_000;
 
-/// Each is empty while all is well.
+/// Each text is empty while all is well.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostProblems {
     pub engine: String,
+    /// Whether that is why the engine hangs.
+    pub out_of_memory: bool,
     pub disk: String,
     pub disk_warning: String,
     pub certificate: String,
@@ -46,6 +49,7 @@ pub async fn run(
     let (mut of_full, mut of_filling) = (Diagnosis::default(), Diagnosis::default());
     let see = format!("`{}` shows what takes the space", command!("ctl describe node {}", host));
     let remedy = |clauses: Vec<String>| [clauses, vec![see.clone()]].concat().join("; ");
+    let mut thrashing = Thrashing::default();
     views.mark_changed();
     loop {
         // The worker notices an engine that is gone by itself, at once.
@@ -58,6 +62,7 @@ pub async fn run(
             dirs.look_for_containerd();
         }
         let engine = answer.err().filter(|e| matches!(e, RuntimeError::Deadline { .. })).map(|e| e.to_string());
+        let out_of_memory = thrashing.check(engine.is_some());
         let was_full = !problems.borrow().disk.is_empty();
         let was_filling = !problems.borrow().disk_warning.is_empty();
         let file_systems = disks.read(&dirs);
@@ -76,7 +81,7 @@ pub async fn run(
         let certificate = identity.and_then(|i| certificate_problem(i.from_unix_ms, i.until_unix_ms, now_ms()));
         let [engine, disk, disk_warning, certificate] =
             [engine, disk, disk_warning, certificate].map(Option::unwrap_or_default);
-        publish(&problems, HostProblems { engine, disk, disk_warning, certificate });
+        publish(&problems, HostProblems { engine, out_of_memory, disk, disk_warning, certificate });
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

@@ -47,6 +47,7 @@ pub mod shutdown;
 mod sources;
 pub mod streams;
 mod task_paths;
+mod thrashing;
 pub mod view;
 pub mod watchdog;
 pub mod worker;
