@@ -9,6 +9,7 @@ mod election;
 mod engine_stop;
 mod fence;
 mod floating_address;
+mod last_release;
 mod over_ssh;
 pub mod receivers;
 mod service;
