@@ -3,6 +3,7 @@
 //! Uses the same order as deleting a project: dependents before their dependencies, everything else in parallel.
 
 use agent_dataplane::protocol::DataplaneDir;
+use futures_util::future::BoxFuture;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::limits::STOP_GRACE_DEFAULT_MS;
 use proto::spec::ContainerSpec;
@@ -32,26 +33,28 @@ pub async fn teardown(config: &Config) -> Result<Option<String>, AgentError> {
     teardown_at(&config.data_dir, &config.docker).await
 }
 
-/// `teardown`, for callers that know only the directory and the engine.
-pub async fn teardown_at(data_dir: &Path, docker: &str) -> Result<Option<String>, AgentError> {
-    let ledger = open_when_released(data_dir).await?;
-    let mut warning = None;
-    if let Some(set) = ledger.assignments()?.whole() {
-        let runtime = DockerRuntime::new(docker);
-        stop_all(Arc::new(runtime.clone()), &set, true).await?;
-        for task in set.tasks.values() {
-            Box::pin(crate::replication::start::clean_up(&runtime, data_dir, task)).await;
+/// `teardown`, for callers that know only the directory and the engine. It is boxed as `Running` is.
+pub fn teardown_at<'a>(data_dir: &'a Path, docker: &'a str) -> BoxFuture<'a, Result<Option<String>, AgentError>> {
+    Box::pin(async move {
+        let ledger = open_when_released(data_dir).await?;
+        let mut warning = None;
+        if let Some(set) = ledger.assignments()?.whole() {
+            let runtime = DockerRuntime::new(docker);
+            stop_all(Arc::new(runtime.clone()), &set, true).await?;
+            for task in set.tasks.values() {
+                Box::pin(crate::replication::start::clean_up(&runtime, data_dir, task)).await;
+            }
+            runtime.hold_volumes(&Identity::of(&set), &Default::default()).await?;
+            // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
+            let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
+            agent_dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
+            warning = runtime.remove_network_unless_stuck(&Identity::of(&set)).await?;
+            crate::artifacts::collection::teardown(data_dir, &shipping::engine::Engine::at(docker)).await;
+            garbage_collection::clear_nameless(&OwnImages::of(data_dir), &runtime).await;
         }
-        runtime.hold_volumes(&Identity::of(&set), &Default::default()).await?;
-        // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
-        let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
-        agent_dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
-        warning = runtime.remove_network_unless_stuck(&Identity::of(&set)).await?;
-        crate::artifacts::collection::teardown(data_dir, &shipping::engine::Engine::at(docker)).await;
-        garbage_collection::clear_nameless(&OwnImages::of(data_dir), &runtime).await;
-    }
-    files::teardown(data_dir)?;
-    Ok(warning)
+        files::teardown(data_dir)?;
+        Ok(warning)
+    })
 }
 
 /// An agent that has just stopped still holds the lock until its last write has reached the disk.

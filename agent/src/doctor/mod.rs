@@ -10,6 +10,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use agent_dataplane::network::kernel;
+use futures_util::future::BoxFuture;
 use proto::command;
 use proto::finding::{Finding, Level, SYSTEM_CHECK};
 use proto::node::FEATURE_NO_MEMORY_CGROUP;
@@ -29,35 +30,38 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// The API of Docker 20.10.
 const DOCKER_API_MIN: u32 = 41;
 
-pub async fn check(runtime: &dyn ContainerRuntime, plan: &HostPlan<'_>) -> Vec<Finding> {
-    let within = if plan.is_hurried { HURRIED_WITHIN } else { ANSWER_WITHIN };
-    let engine = async {
-        let answer =
-            timeout(within, runtime.info()).await.map_err(|_| format!("no answer within {} s", within.as_secs()));
-        answer?.map_err(|error| error.to_string())
-    };
-    let (firewalld, tar) =
-        (output_of(&["firewall-cmd", "--list-all"], within), output_of(&["tar", "--version"], within));
-    let (engine, nftables, firewalld, tar, restic) =
-        tokio::join!(engine, nftables(), firewalld, tar, Box::pin(restic(within)));
-    let firewall = match firewalld {
-        Some(zone) => firewall::of_firewalld(&zone, plan),
-        None if has_ufw() => {
-            firewall::of_ufw(&std::fs::read_to_string("/etc/ufw/user.rules").unwrap_or_default(), plan)
+/// Boxed, so that its code is not compiled again in the program's crate.
+pub fn check<'a>(runtime: &'a dyn ContainerRuntime, plan: &'a HostPlan<'_>) -> BoxFuture<'a, Vec<Finding>> {
+    Box::pin(async move {
+        let within = if plan.is_hurried { HURRIED_WITHIN } else { ANSWER_WITHIN };
+        let engine = async {
+            let answer =
+                timeout(within, runtime.info()).await.map_err(|_| format!("no answer within {} s", within.as_secs()));
+            answer?.map_err(|error| error.to_string())
+        };
+        let (firewalld, tar) =
+            (output_of(&["firewall-cmd", "--list-all"], within), output_of(&["tar", "--version"], within));
+        let (engine, nftables, firewalld, tar, restic) =
+            tokio::join!(engine, nftables(), firewalld, tar, Box::pin(restic(within)));
+        let firewall = match firewalld {
+            Some(zone) => firewall::of_firewalld(&zone, plan),
+            None if has_ufw() => {
+                firewall::of_ufw(&std::fs::read_to_string("/etc/ufw/user.rules").unwrap_or_default(), plan)
+            }
+            None => Finding::new("firewall", Level::Ok, "neither ufw nor firewalld is active"),
+        };
+        let mut findings = vec![system(), docker(engine.as_ref()), nftables];
+        findings.extend(engine.iter().map(memory));
+        findings.extend(if plan.is_set_up { Vec::new() } else { ports(plan) });
+        findings.extend([firewall, disk(plan.data_dir)]);
+        if !tar.is_some_and(|version| version.contains("GNU tar")) {
+            let missing =
+                Finding::new("tar", Level::Warning, "GNU tar is missing, so volumes cannot be backed up or moved");
+            findings.push(with_package(missing, "tar"));
         }
-        None => Finding::new("firewall", Level::Ok, "neither ufw nor firewalld is active"),
-    };
-    let mut findings = vec![system(), docker(engine.as_ref()), nftables];
-    findings.extend(engine.iter().map(memory));
-    findings.extend(if plan.is_set_up { Vec::new() } else { ports(plan) });
-    findings.extend([firewall, disk(plan.data_dir)]);
-    if !tar.is_some_and(|version| version.contains("GNU tar")) {
-        let missing =
-            Finding::new("tar", Level::Warning, "GNU tar is missing, so volumes cannot be backed up or moved");
-        findings.push(with_package(missing, "tar"));
-    }
-    findings.extend(restic);
-    findings
+        findings.extend(restic);
+        findings
+    })
 }
 
 async fn restic(within: Duration) -> Option<Finding> {

@@ -425,22 +425,25 @@ impl RunningServer {
     }
 
     /// Stops the listeners, then Raft. A leader first transfers leadership, which is faster than an election.
-    pub async fn shutdown(self) {
-        self.raft.hand_over().await;
-        self.stop.cancel();
-        for task in self.tasks {
-            // Open streams can keep a listener alive, so do not wait indefinitely.
-            let _ = tokio::time::timeout(Duration::from_secs(2), task).await;
-        }
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(
-                %error,
-                "the cluster state's storage did not close cleanly; the server checks the storage at its next start"
-            );
-        }
-        for socket in &self.sockets {
-            let _ = std::fs::remove_file(socket);
-        }
+    /// It is boxed as `start` is.
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.raft.hand_over().await;
+            self.stop.cancel();
+            for task in self.tasks {
+                // Open streams can keep a listener alive, so do not wait indefinitely.
+                let _ = tokio::time::timeout(Duration::from_secs(2), task).await;
+            }
+            if let Err(error) = self.raft.shutdown().await {
+                tracing::warn!(
+                    %error,
+                    "the cluster state's storage did not close cleanly; the server checks the storage at its next start"
+                );
+            }
+            for socket in &self.sockets {
+                let _ = std::fs::remove_file(socket);
+            }
+        })
     }
 }
 
