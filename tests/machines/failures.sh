@@ -25,23 +25,24 @@ leading_machine() {
 
 # The container calls the switch, which a host that is cut off from the other two still reaches.
 fence() {
-  local old calls
+  local old left calls
   ctl apply -f "$here/fenced.yaml" --timeout 15m
   old=$(machine_of fenced/one)
   within 120 "the container calls" grep -q "^10.89.0.$old /fenced" "$work/received"
   nft "table bridge cut { chain between { type filter hook forward priority 0; iif tap$old drop; oif tap$old drop; }; }"
   within 600 "it is replaced" runs_elsewhere fenced/one "$old"
   within 120 "the replacement calls" grep -q "^10.89.0.[^$old] /fenced" "$work/received"
-  [[ -z $(on "$old" 'docker ps -qf name=fenced-one') ]] || fail "the old container still runs"
+  left=$(on "$old" 'docker ps -qf name=fenced-one')
+  [[ -z $left ]] || fail "the old container still runs"
   nft delete table bridge cut
   within 600 "host$old is back" has_three_nodes
   calls=$(grep /fenced "$work/received" | uniq)
-  (($(wc -l <<<"$calls") == 2)) || fail "the two containers took turns: $calls"
+  [[ -z $(sort <<<"$calls" | uniq --repeated) ]] || fail "two containers took turns: $calls"
   ctl delete project fenced --yes
 }
 
 query() {
-  ctl exec bank/db -- psql -h 127.0.0.1 -U postgres -qAtc "$1"
+  timeout 300 ctl exec bank/db -- psql -h 127.0.0.1 -U postgres -qAtc "$1"
 }
 
 is_in_sync() {
@@ -56,6 +57,7 @@ postgres_failover() {
   within 900 "the follower is in sync" is_in_sync
   old=$(machine_of bank/db)
   query 'create table payments as select generate_series(1, 1000)'
+  is_in_sync >/dev/null || fail "the follower has fallen behind"
   cut_power "$old"
   within 900 "the follower is promoted" runs_elsewhere bank/db "$old"
   within 300 "the commit is there" has 1000 query 'select count(*) from payments'
@@ -79,22 +81,49 @@ is_busiest() {
   ctl top --no-stream -o json | jq -e '.items | max_by(.cpu_millis) | (.name | startswith("hogs/cpu")) and .cpu_millis > 500'
 }
 
+# What `ctl why` says of a service, once its container has been restarted.
+restart_cause() {
+  ctl get tasks -p "${1%/*}" -o json | jq -e --arg service "${1#*/}" 'any(.items[]; .service == $service and .restarts > 0)' &&
+    ctl why "$1"
+}
+
+# leads N: if another machine does, its server is killed. A planned stop would always choose the same successor.
+leads() {
+  local now
+  now=$(leading_machine) || return
+  [[ $now != "$1" ]] || return 0
+  on "$now" 'systemctl kill --signal KILL wherry-server'
+  return 1
+}
+
 # On the leader's host, a container takes all of the processor, and then another all of the memory.
 hogs() {
-  local n before
   within 600 "all hosts are there" has_three_nodes
-  n=$(leading_machine)
-  before=$(control_plane "$n")
-  HOST=host$n ctl apply -f "$here/hogs.yaml" --timeout 15m
+  # On emulated machines, the start of a container can cause an election.
+  HOST=host2 ctl apply -f "$here/hogs.yaml" --timeout 15m
+  cpu_hog
+  memory_hog
+  ctl delete project hogs --yes
+}
+
+cpu_hog() {
+  local before
   ctl exec hogs/cpu touch /go
+  within 600 "host2 leads" leads 2
   within 300 "top names the container" is_busiest
+  before=$(control_plane 2)
   # The length of the load is the subject of this test.
   sleep 60
-  [[ $(control_plane "$n") == "$before" ]] || fail "a busy processor has disturbed the servers: $(ctl events)"
+  [[ $(control_plane 2) == "$before" ]] || fail "a busy processor has disturbed the servers: $(ctl events)"
   ctl stop hogs/cpu
+}
 
+memory_hog() {
+  local before
+  within 600 "host2 leads" leads 2
   ctl exec hogs/memory touch /go
-  within 600 "the cause is named" has 'the host ran out of memory' ctl why hogs/memory
-  [[ $(control_plane "$n") == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
-  ctl delete project hogs --yes
+  before=$(control_plane 2)
+  within 900 "the container is killed" has 'out of memory' restart_cause hogs/memory
+  within 300 "the host recovers" has_three_nodes
+  [[ $(control_plane 2) == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
 }

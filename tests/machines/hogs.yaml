@@ -12,4 +12,4 @@ services:
     entrypoint: [sh, -c, "until [ -e /go ]; do sleep 1; done; for n in $$(seq 16); do yes >/dev/null & done; wait"]
   memory:
     <<: *hog
-    entrypoint: [sh, -c, "until [ -e /go ]; do sleep 1; done; exec tail /dev/zero"]
+    entrypoint: [sh, -c, "until [ -e /go ]; do sleep 1; done; rm /go; exec tail /dev/zero"]

@@ -170,7 +170,7 @@ END
 start_gitea() {
   local dir=$work/gitea key=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1)
   # Gitea refuses to run as root.
-  local run=(setpriv --reuid 65534 --regid 65534 --clear-groups env "HOME=$dir" USER=nobody
+  local run=(setpriv --reuid 65534 --regid 65534 --clear-groups env -u GIT_CONFIG_GLOBAL "HOME=$dir" USER=nobody
     "$dir/gitea" --config "$dir/app.ini" --work-path "$dir")
   chmod o+x "$work"
   install -D "$gitea" "$dir/gitea"
