@@ -121,8 +121,8 @@ cpu_hog() {
 memory_hog() {
   local before
   within 600 "host2 leads" leads 2
-  ctl exec hogs/memory touch /go
   before=$(control_plane 2)
+  ctl exec hogs/memory touch /go
   within 900 "the container is killed" has 'out of memory' restart_cause hogs/memory
   within 300 "the host recovers" has_three_nodes
   [[ $(control_plane 2) == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
