@@ -1,4 +1,5 @@
-//! Pings other nodes' gateways through the tunnels, with a small packet and with one of the tunnel's full size.
+//! Pings other nodes' gateways through the tunnels, with a packet of the tunnel's full size. A small one goes with it
+//! once a large one is lost, and while the cluster has a delegated zone.
 //!
 //! Pings are never left to the network card for their checksum, as TCP and UDP are. So a new tunnel also gets two
 //! datagrams to closed ports, one with offload and one without.
@@ -51,7 +52,7 @@ pub(super) struct PeerProbe {
 
 #[derive(Debug, Default)]
 struct Rounds {
-    /// Since the last answer to a small ping, and to a large one.
+    /// Since the last answer to any ping, and to a large one.
     unanswered: [u32; 2],
     /// Since the last ping from the peer.
     unheard: u32,
@@ -91,10 +92,12 @@ impl PeerProbe {
         for (gateway, mtu) in peers {
             let mut large = ECHO_REQUEST.to_vec();
             large.resize(mtu as usize - IP_HEADER_BYTES, 0);
-            for packet in [&small, &large] {
+            let mut rounds = before.remove(&gateway).unwrap_or_default();
+            // A peer that has a zone must learn that this node has none.
+            let has_zone = beacon.is_some() || rounds.beacon.is_some_and(|heard| heard != Beacon::default());
+            for packet in (has_zone || rounds.unanswered[1] > 0).then_some(&small).into_iter().chain([&large]) {
                 let _ = self.icmp.send_to(packet, &SocketAddrV4::new(gateway, 0).into());
             }
-            let mut rounds = before.remove(&gateway).unwrap_or_default();
             rounds.answering = if rounds.unanswered[0] > MISSES_MAX { 0 } else { rounds.answering.saturating_add(1) };
             if (1..=OFFLOAD_ROUNDS).contains(&rounds.answering) || rounds.only_without_offload > 1 {
                 let _ = self.test_offload(gateway);
@@ -128,7 +131,8 @@ impl PeerProbe {
             // An error quotes the IP and UDP headers of what caused it.
             let port = u16::from_be_bytes([icmp[30], icmp[31]]);
             match [icmp[0], icmp[1]] {
-                ECHO_REPLY if is_probe => rounds.unanswered[usize::from(length == packet.len())] = 0,
+                ECHO_REPLY if is_probe && length == packet.len() => rounds.unanswered = [0, 0],
+                ECHO_REPLY if is_probe => rounds.unanswered[0] = 0,
                 ECHO if is_probe => {
                     rounds.unheard = 0;
                     if length < packet.len() {
@@ -162,6 +166,64 @@ impl PeerProbe {
             [false, true] => TunnelHealth::DropsLargePackets,
             _ if rounds.only_without_offload > MISSES_MAX => TunnelHealth::BadChecksums,
             _ => TunnelHealth::Works,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::super::namespace;
+    use super::*;
+
+    /// The node is its own peer.
+    const PEER: Ipv4Addr = Ipv4Addr::LOCALHOST;
+
+    fn set_loopback(state: &str) {
+        assert!(Command::new("ip").args(["link", "set", "lo", state]).status().unwrap().success());
+    }
+
+    /// Returns how many pings have arrived so far.
+    fn round(probe: &mut PeerProbe, mtu: u32, beacon: Option<Beacon>) -> u32 {
+        probe.send([(PEER, mtu)].into_iter(), beacon);
+        probe.receive();
+        let counters = std::fs::read_to_string("/proc/thread-self/net/snmp").unwrap();
+        let mut rows = counters.lines().filter(|row| row.starts_with("Icmp:")).map(str::split_whitespace);
+        let mut columns = rows.next().unwrap().zip(rows.next().unwrap());
+        columns.find(|(name, _)| *name == "InEchos").unwrap().1.parse().unwrap()
+    }
+
+    #[test]
+    fn a_tunnel_that_works_gets_one_ping_unless_either_end_has_a_zone() {
+        namespace::in_new(|| {
+            set_loopback("up");
+            let (mut probe, zone) = (PeerProbe::on("lo").unwrap(), Beacon { is_withdrawn: true, ..Beacon::default() });
+            let beacons = [None, None, Some(zone), None, None];
+            assert_eq!(beacons.map(|beacon| round(&mut probe, 1_450, beacon)), [1, 2, 4, 6, 7]);
+            assert_eq!(Vec::from_iter(probe.beacons()), [(PEER, Beacon::default())]);
+        });
+    }
+
+    #[test]
+    fn the_fourth_lost_ping_tells_a_silent_tunnel_from_one_that_drops_large_packets() {
+        // No IP packet has 70 000 bytes.
+        for (state, mtu, fault) in
+            [("up", 70_000, TunnelHealth::DropsLargePackets), ("down", 1_450, TunnelHealth::Silent)]
+        {
+            namespace::in_new(move || {
+                set_loopback("up");
+                let mut probe = PeerProbe::on("lo").unwrap();
+                round(&mut probe, 1_450, None);
+                set_loopback(state);
+                for expected in [TunnelHealth::Works, TunnelHealth::Works, TunnelHealth::Works, fault] {
+                    round(&mut probe, mtu, None);
+                    assert_eq!(probe.health(PEER), expected);
+                }
+                set_loopback("up");
+                round(&mut probe, 1_450, None);
+                assert_eq!(probe.health(PEER), TunnelHealth::Works);
+            });
         }
     }
 }
