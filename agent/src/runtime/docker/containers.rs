@@ -268,6 +268,10 @@ impl DockerRuntime {
         };
         // It quotes a command that could not be started.
         inspected.sealed_values().hide_in(&mut inspected.state.error);
+        if inspected.state.status == "exited" {
+            inspected.state.oom_killed |=
+                self.shared.oom_kills.lock().have_hit(&inspected.id, &inspected.state.finished_at);
+        }
         Ok(inspected)
     }
 

@@ -17,6 +17,7 @@ mod inventory;
 mod log_files;
 mod logs;
 mod network;
+mod oom_kills;
 mod plain;
 mod process;
 mod scratch;
@@ -116,6 +117,7 @@ struct Shared {
     containers_dir: Mutex<Option<std::path::PathBuf>>,
     /// Caches whether containers exited on their own, because Docker's event history is short.
     ends: Mutex<ends::Ends>,
+    oom_kills: Mutex<oom_kills::OomKills>,
     /// The containers of the last list, and those inspected since.
     last_seen: Mutex<BTreeMap<String, Container>>,
     /// Containers that this process has created, and that are therefore no copies, whatever Docker shows of them.
@@ -148,6 +150,7 @@ impl DockerRuntime {
     /// Lets it notice containers that mount their settings from another directory than this agent's.
     pub fn of_agent(self, data_dir: &std::path::Path) -> DockerRuntime {
         self.shared.agent_dir.get_or_init(|| data_dir.to_owned());
+        *self.shared.oom_kills.lock() = oom_kills::OomKills::from_now_on();
         self
     }
 
@@ -172,6 +175,7 @@ impl DockerRuntime {
                 logs_without_end: Mutex::new(None),
                 containers_dir: Mutex::default(),
                 ends: Mutex::default(),
+                oom_kills: Mutex::default(),
                 last_seen: Mutex::default(),
                 created: Mutex::default(),
                 volume_changes: Default::default(),
