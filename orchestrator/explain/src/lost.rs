@@ -35,7 +35,8 @@ pub(super) fn start_docker(state: &State, node: NodeId) -> String {
     if state.node(node).is_some_and(|node| node.conditions.out_of_memory) {
         // A restart would stop every container.
         return format!(
-            "wait until the kernel of {host} has killed a process; then give the service that took the memory a `mem_limit`"
+            "wait until the kernel of {host} has killed a process, or reboot that host if this takes more than a few \
+             minutes; then give the service that took the memory a `mem_limit`"
         );
     }
     format!("run `sudo systemctl restart docker` on {host}")
