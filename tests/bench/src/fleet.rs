@@ -26,7 +26,8 @@ use crate::used::used;
 use crate::world::project;
 
 /// The agents run in this program. If it is unoptimised, their connections time out from about 700 on two cores.
-const MANY_AGENTS: usize = if cfg!(debug_assertions) { 500 } else { 1_000 };
+/// `WHERRY_AGENTS` names another number.
+const MANY_AGENTS: u64 = if cfg!(debug_assertions) { 500 } else { 1_000 };
 /// Agents that join at once. With them comes a project of two tasks for each.
 const WAVE: u32 = 25;
 const REPLICAS: u32 = 10;
@@ -36,7 +37,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const IMAGE: &str = "img:2";
 
 pub fn run(report: &Report) -> anyhow::Result<()> {
-    report.part(&format!("fleet: {MANY_AGENTS} agents, three servers"));
+    let many = tests::docker::amount("WHERRY_AGENTS", MANY_AGENTS) as usize;
+    report.part(&format!("fleet: {many} agents, three servers"));
     proto::open_files::raise_limit();
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (lab, dir) = (runtime.block_on(Lab::of(3)), tempfile::tempdir_in("/dev/shm")?);
@@ -47,7 +49,7 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
     let threads = [start()?, start()?, start()?];
     let mut fleet =
         Fleet { lab: &lab, dir: dir.path(), threads: &threads, agents: Vec::new(), sessions: Vec::new(), tasks: 0 };
-    let (small, large) = (runtime.block_on(fleet.measure(100))?, runtime.block_on(fleet.measure(MANY_AGENTS))?);
+    let (small, large) = (runtime.block_on(fleet.measure(100))?, runtime.block_on(fleet.measure(many))?);
     for (small, (what, unit, large)) in small.into_iter().zip(large) {
         report.against(&what, &large, "100 agents", &small.2, unit);
     }

@@ -1,4 +1,6 @@
 //! Wherry, Docker Swarm and Nomad under the same faults, one after the other. All are observed through Docker's API.
+//!
+//! `WHERRY_LATEST_PROGRAM` names the program of the last release, which then is a peer too.
 
 mod contender;
 mod nomad;
@@ -21,6 +23,7 @@ use self::contender::{Contender, HOSTS, bare_hosts};
 use crate::report::{Report, Values};
 use crate::used::used;
 
+const RELEASED: &str = "WHERRY_LATEST_PROGRAM";
 const REPLICAS: usize = 30;
 /// How long a cluster is left alone before its memory is read, or a fault is injected.
 const QUIET: Duration = Duration::from_secs(5);
@@ -42,7 +45,8 @@ pub fn run(report: &mut Report) {
         ("Swarm, default bridge", |samples| measure(&swarm::Swarm::start(), samples)),
         ("Nomad", |samples| measure(&nomad::Nomad::start(), samples)),
     ];
-    for (name, measure) in peers {
+    let released = std::env::var_os(RELEASED).map(|_| ("the last release", measure_release as Measurement));
+    for (name, measure) in released.into_iter().chain(peers) {
         for (key @ (what, unit), theirs) in samples_of(report, name, measure) {
             match ours.get(&key) {
                 Some(own) => report.against(what, &Values::of(own.clone()), name, &Values::of(theirs), unit),
@@ -59,6 +63,11 @@ fn samples_of(report: &mut Report, name: &str, measure: Measurement) -> Samples 
         report.leave_out(&format!("the rest of {name}"), "it has failed; see above");
     }
     samples
+}
+
+fn measure_release(samples: &mut Samples) {
+    let program = std::env::var_os(RELEASED).expect("it was set");
+    measure(&wherry::Wherry::of_release(program.as_ref()), samples);
 }
 
 /// What no orchestrator can beat: containers that are created and started through Docker's API, on its default bridge.

@@ -1,5 +1,7 @@
 //! Wherry, set up as the manual describes.
 
+use std::path::Path;
+
 use tests::docker::IMAGE;
 use tests::docker::cluster::Cluster;
 use tests::docker::quorum::{ctl, leader, start_servers, until_whole};
@@ -11,6 +13,13 @@ pub struct Wherry(Cluster);
 impl Wherry {
     pub fn start() -> Wherry {
         Wherry(start_servers(bare_hosts()))
+    }
+
+    /// `program` has the link `ctl` beside it.
+    pub fn of_release(program: &Path) -> Wherry {
+        let mut cluster = bare_hosts();
+        cluster.hosts.iter_mut().for_each(|host| host.program = program.to_owned());
+        Wherry(start_servers(cluster))
     }
 
     fn apply(&self, replicas: usize, release: &str) {
