@@ -1,7 +1,16 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2016  # the machines' shells expand what is in single quotes
-# The steps in which one of three servers fails, or is starved by a container. Each needs `tutorial` before it.
-: "${here:?}" "${work:?}"
+# The steps in which one of three servers fails, or is starved by a container. Each needs `three_servers` before it.
+: "${here:?}" "${work:?}" "${tarball:?}" "${slowdown:?}"
+
+three_servers() {
+  start_receiver
+  power_on 3
+  ctl cluster init root@host1 --from "$tarball"
+  ctl cluster settings --lost-after 60s
+  until_booted 3
+  ctl cluster add root@host2 root@host3 --server --from "$tarball"
+}
 
 # The number of the machine that runs a service's one ready replica.
 machine_of() {
@@ -113,7 +122,7 @@ cpu_hog() {
   within 300 "top names the container" is_busiest
   before=$(control_plane 2)
   # The length of the load is the subject of this test.
-  sleep 60
+  sleep $((60 * slowdown))
   [[ $(control_plane 2) == "$before" ]] || fail "a busy processor has disturbed the servers: $(ctl events)"
   ctl stop hogs/cpu
 }

@@ -2,14 +2,19 @@
 # Boots, reaches and watches the virtual machines. Sourced by `run`, which sets `image`, `qemu` and `work`.
 : "${image:?}" "${qemu:?}" "${work:?}"
 
+# The machines' clocks run this many times slower, so that to their programs the processor is that much faster.
+slowdown=${WHERRY_SLOWDOWN:-1} begun=$EPOCHSECONDS
+# Slow clocks begin ahead. S3 refuses a client that is 15 minutes behind, and no certificate is valid before its issue.
+lead=$((slowdown > 1 ? 600 : 0))
+
 fail() {
   printf 'FAILED: %s\n' "$1" >&2
   exit 1
 }
 
-# within SECONDS WHAT COMMAND...: repeats the command until it succeeds.
+# within SECONDS WHAT COMMAND...: repeats the command until it succeeds. These are the machines' seconds.
 within() {
-  local end=$((SECONDS + $1)) what=$2
+  local end=$((SECONDS + $1 * slowdown)) what=$2
   shift 2
   until "$@" >"$work/last" 2>&1; do
     ((SECONDS < end)) || fail "never: $what: $(tail -n 20 "$work/last")"
@@ -65,7 +70,11 @@ wire() {
 # power_on N [KERNEL-OPTION]
 power_on() {
   local slow='mitigations=off systemd.default_timeout_start_sec=600 systemd.default_device_timeout_sec=600'
-  "$qemu" -accel "${WHERRY_ACCEL:-tcg}" -cpu max,-la57 -m 2048 -nodefaults -display none \
+  local clock=() now
+  ((slowdown == 1)) || clock=(env "LD_PRELOAD=$(echo /usr/lib/*/faketime/libfaketimeMT.so.1)" FAKETIME_DISABLE_SHM=1
+    "FAKETIME=+0 x$(jq -n "1 / $slowdown")")
+  now=$(date --utc --date "@$((begun + lead + (EPOCHSECONDS - begun) / slowdown))" +%FT%T)
+  "${clock[@]}" "$qemu" -rtc "base=$now,clock=vm" -accel "${WHERRY_ACCEL:-tcg}" -cpu max,-la57 -m 2048 -nodefaults -display none \
     -serial "file:$work/console$1" -daemonize -pidfile "$work/pid$1" -kernel "$image/vmlinuz" -initrd "$image/initrd" \
     -append "root=/dev/vda rw console=ttyS0 systemd.hostname=host$1 $slow ${2:-}" \
     -drive "file=$work/disk$1,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
