@@ -29,7 +29,7 @@ const FOREIGN: &[&str] = &[
     "consistent recovery state reached at ", "recovery stopping before ", "no recovery target specified",
     r#"1: half_dropped = \""#,
     // The kernel and firewalls.
-    " kB", "some avg10=", "oom-kill:", "task_memcg=", "frozen 1", "char: ", "goto ", "### tuple ### ", "target: ACCEPT",
+    " kB", "some avg10=", "frozen 1", "char: ", "goto ", "### tuple ### ", "target: ACCEPT",
     r#"port="{port}" protocol="{protocol}" accept"#,
     // Shells, tar, setpriv, Git, ssh, clap and the ACME client.
     "sh -c", "export ", "NO_PIPEFAIL", "GNU tar", "Cannot set 'security.capability'", "--pdeathsig", "gitdir: ",
