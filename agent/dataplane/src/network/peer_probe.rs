@@ -94,7 +94,7 @@ impl PeerProbe {
             large.resize(mtu as usize - IP_HEADER_BYTES, 0);
             let mut rounds = before.remove(&gateway).unwrap_or_default();
             // A peer that has a zone must learn that this node has none.
-            let has_zone = beacon.is_some() || rounds.beacon.is_some_and(|heard| heard != Beacon::default());
+            let has_zone = beacon.is_some() || rounds.beacon.take().is_some_and(|heard| heard != Beacon::default());
             for packet in (has_zone || rounds.unanswered[1] > 0).then_some(&small).into_iter().chain([&large]) {
                 let _ = self.icmp.send_to(packet, &SocketAddrV4::new(gateway, 0).into());
             }
@@ -201,7 +201,12 @@ mod tests {
             let (mut probe, zone) = (PeerProbe::on("lo").unwrap(), Beacon { is_withdrawn: true, ..Beacon::default() });
             let beacons = [None, None, Some(zone), None, None];
             assert_eq!(beacons.map(|beacon| round(&mut probe, 1_450, beacon)), [1, 2, 4, 6, 7]);
-            assert_eq!(Vec::from_iter(probe.beacons()), [(PEER, Beacon::default())]);
+            // A peer that falls silent about its zone is told once more, and then forgotten.
+            probe.peers.get_mut(&PEER).unwrap().beacon = Some(zone);
+            probe.send([(PEER, 1_450)].into_iter(), None);
+            assert_eq!(probe.beacons().count(), 0);
+            probe.receive();
+            assert_eq!(round(&mut probe, 1_450, None), 10);
         });
     }
 
