@@ -51,7 +51,9 @@ impl OomKills {
     }
 
     fn note(&mut self, record: &str) {
-        let fields = record.split_once(';').and_then(|(_, text)| text.strip_prefix("oom-kill:")).unwrap_or_default();
+        // What a program writes to the log has another priority.
+        let text = record.strip_prefix("6,").and_then(|rest| rest.split_once(';'));
+        let fields = text.and_then(|(_, text)| text.strip_prefix("oom-kill:")).unwrap_or_default();
         let cgroup = fields.split(',').find_map(|field| field.strip_prefix("task_memcg=")).unwrap_or_default();
         for id in cgroup.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == ID_DIGITS) {
             if self.victims.len() >= VICTIMS_MAX {
@@ -82,6 +84,8 @@ mod tests {
             assert!(!kills.have_hit(&trigger, "first"), "it only asked for the memory");
             assert!(kills.have_hit(&victim, "first") && kills.have_hit(&victim, "first"));
             assert!(!kills.have_hit(&victim, "second"));
+            kills.note(&record("/", &cgroup).replacen("6,", "14,", 1));
+            assert!(!kills.have_hit(&victim, "second"), "a program wrote that");
             kills.note(&record("/", &cgroup));
             assert!(kills.have_hit(&victim, "third"));
         }
