@@ -2,12 +2,9 @@
 //!
 //! All of them are in the program, so a host needs only that one file. Nothing is started here.
 
-use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use rustix::fs::{Advice, fadvise};
 
 use super::files;
 use super::layout::Layout;
@@ -89,8 +86,6 @@ impl Installation {
         for (shell, path) in COMPLETIONS.into_iter().filter(|_| self.owns_ctl()) {
             files::write(&root.join(path), complete::script(shell, "ctl".as_ref(), root)?.as_bytes(), 0o644)?;
         }
-        // Cached pages belong to the cgroup that touched them first, and `MemoryMin=` spares only a unit's own.
-        let _ = File::open(&self.program).map(|program| fadvise(program, 0, None, Advice::DontNeed));
         Ok(())
     }
 
