@@ -131,8 +131,10 @@ memory_hog() {
   local before
   within 600 "host2 leads" leads 2
   before=$(control_plane 2)
+  has /dev/kmsg on 2 'ls -l /proc/$(systemctl show --value -p MainPID wherry-agent)/fd'
   ctl exec hogs/memory touch /go
-  within 900 "the container is killed" has 'out of memory' restart_cause hogs/memory
+  within 900 "the container is killed" has ', out of memory' restart_cause hogs/memory
   within 300 "the host recovers" has_three_nodes
   [[ $(control_plane 2) == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
+  on 2 'journalctl --grep "stalls for lack|Out of memory" || true'
 }

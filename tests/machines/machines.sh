@@ -12,6 +12,8 @@ fail() {
   exit 1
 }
 
+[[ $slowdown == 1 || ${WHERRY_ACCEL:-tcg} == tcg ]] || fail "WHERRY_SLOWDOWN cannot slow the clock of KVM"
+
 # within SECONDS WHAT COMMAND...: repeats the command until it succeeds. These are the machines' seconds.
 within() {
   local end=$((SECONDS + $1 * slowdown)) what=$2

@@ -71,11 +71,9 @@ prepare_tutorial() {
   printf '[user]\nname = Ada\nemail = ada@example.test\n' >"$GIT_CONFIG_GLOBAL"
   # The last line is in place of the one in /etc/hosts.
   printf 'silent\nshow-error\nnoproxy *\nresolve shop.example.com:443:10.89.0.1\n' >"$work/.curlrc"
-  # What a reader would fill in, and more time for emulated machines. A host that joins gets the second copy of an
-  # image at once, which can keep its Docker from answering for longer than `cluster add` waits.
+  # What a reader would fill in, and more time for emulated machines.
   sed -E -e '/^### With a domain/,/^### Without a domain/d' \
     -e "s|^ctl cluster (init\|add) .*|& --from $tarball|" \
-    -e 's/^ctl cluster add .*/& || & || &/' \
     -e 's|^ctl cluster init .*|&\nctl cluster settings --lost-after 60s|' \
     -e 's/^ctl (apply|rebalance)$/& --timeout 20m/' \
     -e 's|^( +health: .*)\}$|\1, interval: 20s, timeout: 20s, start_period: 3m}|' \
