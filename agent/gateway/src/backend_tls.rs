@@ -55,8 +55,8 @@ impl AsyncWrite for BackendTls {
 }
 
 fn config(http2: bool, ca: Option<&str>) -> Result<Arc<ClientConfig>, Error> {
-    let builder = ClientConfig::builder_with_provider(crate::certificate::crypto_provider())
-        .with_safe_default_protocol_versions()?;
+    let builder =
+        ClientConfig::builder_with_provider(proto_tls::crypto_provider()).with_safe_default_protocol_versions()?;
     let verifying = match ca {
         Some(pem) => {
             let mut roots = RootCertStore::empty();
@@ -105,7 +105,7 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        crate::certificate::crypto_provider().signature_verification_algorithms.supported_schemes()
+        proto_tls::crypto_provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -126,8 +126,8 @@ mod tests {
             [(&own, &own, true), (&other, &own, false), (&elsewhere, &elsewhere, false)]
         {
             let key = PrivatePkcs8KeyDer::from(shown.signing_key.serialize_der());
-            let builder = ServerConfig::builder_with_provider(crate::certificate::crypto_provider())
-                .with_safe_default_protocol_versions();
+            let builder =
+                ServerConfig::builder_with_provider(proto_tls::crypto_provider()).with_safe_default_protocol_versions();
             let config =
                 builder.unwrap().with_no_client_auth().with_single_cert(vec![shown.cert.der().clone()], key.into());
             let (listener, ca) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), pem(trusted.cert.der()));

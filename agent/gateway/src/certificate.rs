@@ -8,11 +8,6 @@ use rustls::sign::CertifiedKey;
 
 use crate::config::CertificatePem;
 
-#[expect(deprecated, reason = "ring has no post-quantum key exchange; see decision 0011")]
-pub(crate) fn crypto_provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
-    rustls::crypto::ring::default_provider().into()
-}
-
 /// The error never quotes the PEM.
 pub fn certified_key(CertificatePem(pem): &CertificatePem) -> Result<CertifiedKey, String> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
@@ -20,7 +15,7 @@ pub fn certified_key(CertificatePem(pem): &CertificatePem) -> Result<CertifiedKe
         .map_err(|_| "the certificate is not in PEM format")?;
     let key =
         PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "the PEM data has no unencrypted private key")?;
-    CertifiedKey::from_der(chain, key, &crypto_provider()).map_err(|error| match error {
+    CertifiedKey::from_der(chain, key, &proto_tls::crypto_provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => "the private key does not match the certificate".to_owned(),
         rustls::Error::NoCertificatesPresented => "the PEM data has only a key and no certificate".to_owned(),
         other => other.to_string(),

@@ -13,8 +13,8 @@ use crate::table::CurrentTable;
 pub const ACME_PROTOCOL: &[u8] = b"acme-tls/1";
 
 pub fn server_config(table: &Arc<CurrentTable>) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let builder = ServerConfig::builder_with_provider(crate::certificate::crypto_provider())
-        .with_safe_default_protocol_versions()?;
+    let builder =
+        ServerConfig::builder_with_provider(proto_tls::crypto_provider()).with_safe_default_protocol_versions()?;
     let mut config = builder.with_no_client_auth().with_cert_resolver(table.clone());
     config.alpn_protocols = [ACME_PROTOCOL, b"h2", b"http/1.1", b"http/1.0"].map(<[u8]>::to_vec).into();
     config.session_storage = Arc::new(NoServerSessionStorage {});

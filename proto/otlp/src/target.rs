@@ -163,8 +163,7 @@ fn connector(ca: &str) -> Result<TlsConnector, String> {
     if roots.is_empty() {
         return Err(if_empty.to_owned());
     }
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see decision 0011")]
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(proto_tls::crypto_provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
 }

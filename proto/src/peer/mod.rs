@@ -18,12 +18,7 @@ pub use identity_file::{IdentityFileError, Issued, StoredIdentity};
 pub use key::{KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_enrolment};
 #[cfg(target_os = "linux")]
 pub use memory::keep_memory_to_itself;
-
-/// The cryptography for rustls. The gateway and the OTLP client do not depend on this crate, and choose the same.
-#[expect(deprecated, reason = "ring has no post-quantum key exchange; see decision 0011")]
-pub fn crypto_provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
-    rustls::crypto::ring::default_provider().into()
-}
+pub use proto_tls::crypto_provider;
 
 /// Where servers listen for operators.
 pub const OPERATORS_PORT: u16 = 7420;
