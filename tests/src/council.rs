@@ -3,7 +3,9 @@
 //! Never fakes a member: each joins by a token over TLS, as a host would. They end in order or stand still; those that
 //! are killed are processes of their own (`lab`).
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self as unix, UnixListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -26,6 +28,19 @@ pub struct Council {
     ports: Vec<[u16; 2]>,
 }
 
+/// A port that stays free while its server is stopped, until this process ends. It is below the range from which the
+/// kernel gives connections their ports, and an abstract socket keeps other tests from choosing it.
+fn reserve_port() -> u16 {
+    let reserve = |port: u16| {
+        let name = unix::SocketAddr::from_abstract_name(format!("wherry-test-port-{port}")).ok()?;
+        let lock = UnixListener::bind_addr(&name).ok()?;
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).ok()?;
+        std::mem::forget(lock);
+        Some(port)
+    };
+    (21_000..25_000).find_map(reserve).expect("there is a free port")
+}
+
 // === impl Council ===
 
 impl Council {
@@ -43,7 +58,7 @@ impl Council {
     pub async fn add(&mut self) -> usize {
         let at = self.servers.len();
         self.servers.push(None);
-        self.ports.push([0, 0]);
+        self.ports.push([reserve_port(), reserve_port()]);
         self.start(at).await;
         let id = self.id(at);
         until("a server is taken up", async || {
@@ -89,15 +104,13 @@ impl Council {
             snapshots: Default::default(),
             tcp: Some(Tcp { listen, advertise, operators, agents, life: LONG, tls_names: Vec::new() }),
         };
-        let running = start(config).await?;
-        self.ports[at] = running.ports().expect("it listens").map(|address| address.port());
-        self.servers[at] = Some(running);
+        self.servers[at] = Some(start(config).await?);
         Ok(())
     }
 
     /// Starts one at another address. It is told the address of the server `through`, as by `--join`.
     pub async fn start_moved(&mut self, at: usize, through: Option<usize>) -> Result<(), ServerError> {
-        self.ports[at] = [0, 0];
+        self.ports[at] = [reserve_port(), reserve_port()];
         self.try_start(at).await?;
         let addresses = Vec::from_iter(through.map(|other| self.peers(other).to_string()));
         self.running_server(at).look_for_servers(addresses);
@@ -110,7 +123,7 @@ impl Council {
         let copied = std::process::Command::new("cp").arg("-aT").args([from, to]).status();
         assert!(copied.expect("cp starts").success());
         self.servers.push(None);
-        self.ports.push([0, 0]);
+        self.ports.push([reserve_port(), reserve_port()]);
         self.servers.len() - 1
     }
 
