@@ -9,12 +9,13 @@ use proto_model::states::RouteState;
 use proto_model::zone::is_in_zone;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Next;
 use super::gateway_ports::{blocked_challenge, needs_http, remedy};
+use super::{Next, causes};
 use orchestrator_engine::model::gateway::ManagedCertificate;
 use orchestrator_engine::networking::certificates::{directory, hosts_with_secret, is_kept_from_staging, valid_in_ms};
 use orchestrator_engine::networking::routes::{Obstacle, Obstacles, ShownService, routes};
 use orchestrator_engine::networking::zone::is_undelegated;
+use orchestrator_engine::outages::time_of;
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::span;
 
@@ -182,6 +183,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         })
         .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
+        .or_else(|| of_dependency(state, key, now))
         .or_else(|| {
             is_asleep(state, key).then(|| {
                 verdict(
@@ -212,6 +214,14 @@ pub(super) fn first_unserved(state: &State, project: &ProjectName) -> Option<(St
 
 fn is_asleep(state: &State, key: &ServiceKey) -> bool {
     state.service(key).is_some_and(|service| service.is_asleep())
+}
+
+/// The gateway still passes requests on, so the route is ready until they are seen to fail.
+fn of_dependency(state: &State, key: &ServiceKey, now: Wall) -> Option<RouteVerdict> {
+    let service = state.service(key)?;
+    let causes = causes::rank(state, service, state.clock().max(time_of(state, now)));
+    let (cause, next) = causes.iter().find_map(|cause| causes::words::of_dependency(state, service, cause))?;
+    Some(verdict(RouteState::Ready, &format!("{key} runs, but {cause}"), &next))
 }
 
 fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {

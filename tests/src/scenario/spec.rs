@@ -25,6 +25,9 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
                 let (name, rule) = ("main".to_owned(), format!("Host(`{value}`)"));
                 spec.routes.push(proto::route::Route { name, rule, port: 80, ..Default::default() });
             }
+            "scheme" if value == "http" => {
+                spec.routes.last_mut().ok_or("no route")?.scheme = proto::route::RouteScheme::Http
+            }
             "error-percent" => spec.routes.last_mut().ok_or("no route")?.error_percent = Some(parse(value)?),
             "on-errors" => spec.update.rollback_on_errors = value == "rollback",
             "host-port" => spec.ports.push(port(value, PortMode::Host)?),

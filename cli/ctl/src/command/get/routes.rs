@@ -144,7 +144,11 @@ fn item(route: &RouteStatus) -> Value {
 pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<v1::WhyResponse, Failure> {
     let routes = select(client, project, asked).await?.routes;
     let dns = if is_full_name(asked) { None } else { Box::pin(dns_status(client, project, host_of(asked))).await? };
-    let worst = routes.iter().min_by_key(|route| route.state() == Some(RouteState::Ready)).cloned().unwrap_or_default();
+    let worst = routes
+        .iter()
+        .min_by_key(|route| (route.state() == Some(RouteState::Ready), route.cause.is_empty()))
+        .cloned()
+        .unwrap_or_default();
     let all =
         routes.iter().map(|r| format!("{} -> {}: {}, ready tasks: {}", r.rule, target(r), r.state, r.ready_tasks));
     let certificates = worst
