@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use proto::states::{ServiceState, TaskState};
+use proto::states::{ServiceState, TaskState, VolumeState};
 use proto::{command, v1};
 use tokio::time::sleep;
 
@@ -98,6 +98,12 @@ fn is_global(one: &v1::TaskMove, snapshot: &v1::Snapshot) -> bool {
     snapshot.services.iter().any(|s| s.key == one.service && s.global)
 }
 
+/// The servers refuse to move the volumes of a service that also has an anonymous one.
+fn is_beside_anonymous(volume: &v1::Volume, snapshot: &v1::Snapshot) -> bool {
+    let in_use = snapshot.volumes.iter().filter(|other| other.state() == Some(VolumeState::InUse) && !other.needed);
+    in_use.filter_map(|other| other.service.as_ref()).any(|owner| volume.services.contains(&full(owner)))
+}
+
 /// Names the volumes that will move, and expects their tasks to follow them.
 fn plan_with_volumes(
     session: &mut Session,
@@ -105,7 +111,7 @@ fn plan_with_volumes(
     snapshot: &v1::Snapshot,
     node: &str,
 ) -> Result<(), Failure> {
-    for volume in evacuate::movable(snapshot, node) {
+    for volume in evacuate::movable(snapshot, node).filter(|volume| !is_beside_anonymous(volume, snapshot)) {
         session.terminal.line(&format!("volume {} moves to another node", title(volume)))?;
         let mounts = |one: &v1::TaskMove| one.service.as_ref().is_some_and(|key| volume.services.contains(&full(key)));
         for one in plan.iter_mut().filter(|one| one.stays && mounts(one)) {
@@ -257,4 +263,21 @@ fn name(one: &v1::TaskMove) -> String {
 
 fn names(moves: &[v1::TaskMove]) -> String {
     moves.iter().map(name).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_anonymous_volume_that_its_own_service_uses_keeps_a_named_one_in_place() {
+        let named = v1::Volume { services: vec!["shop/db".into()], ..Default::default() };
+        for (service, state, is_kept) in [("db", "in-use", true), ("db", "abandoned", false), ("web", "in-use", false)]
+        {
+            let service = Some(v1::ServiceKey { project: "shop".into(), service: service.into() });
+            let anonymous = v1::Volume { service, state: state.into(), ..Default::default() };
+            let snapshot = v1::Snapshot { volumes: vec![named.clone(), anonymous], ..Default::default() };
+            assert_eq!(is_beside_anonymous(&named, &snapshot), is_kept, "{state}");
+        }
+    }
 }
