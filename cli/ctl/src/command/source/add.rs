@@ -123,7 +123,7 @@ async fn confirm_variables(session: &mut Session, client: &Client, project: &str
         "project {project} runs, but stores no variables. If you have applied it with a `.env` that is not in the \
          repository, the source will use the Compose file's defaults instead; run `{import}` first"
     )]);
-    match session.terminal.can_ask && !session.agrees("Deploy the branch now?") {
+    match session.terminal.can_ask && !session.agrees("Add the source without stored variables?") {
         true => Err(Failure::refused("no source was added")),
         false => Ok(()),
     }

@@ -158,7 +158,8 @@ async fn until_begun(
         } else if began.elapsed() >= BEGUN_WITHIN {
             return Err(Failure::new(Exit::TimedOut, format!("timed out: {}", one_line(&source.cause))));
         } else if began.elapsed() >= 5 * LOOK_EVERY && told != source.cause {
-            session.terminal.say(&format!("waiting: {}", one_line(&source.cause)));
+            let next = if source.next.is_empty() { String::new() } else { format!("; {}", one_line(&source.next)) };
+            session.terminal.say(&format!("waiting: {}{next}", one_line(&source.cause)));
             told = source.cause;
         }
         sleep(LOOK_EVERY).await;
