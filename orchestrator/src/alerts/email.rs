@@ -148,6 +148,8 @@ async fn send_to(to: &[Mailbox], url: &Url, cluster: &str, batch: &[Notification
     let head = Message::builder().from(from).message_id(Some(id)).subject(format!("[Wherry] {}", text::title(batch)));
     let head = to.iter().cloned().fold(head, |head, recipient| head.to(recipient)).header(ContentType::TEXT_PLAIN);
     let message = head.body(text::message(cluster, batch, BODY_MAX_BYTES, text::verbatim))?;
+    // lettre takes its cryptography only from the process's default.
+    let _ = std::sync::Arc::unwrap_or_clone(proto::peer::crypto_provider()).install_default();
     let mut transport = match url.scheme() {
         "smtps" => Transport::relay(host)?,
         _ if is_plain => Transport::builder_dangerous(host),
