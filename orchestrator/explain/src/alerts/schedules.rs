@@ -1,5 +1,7 @@
 //! The conditions of jobs, standby copies and backups.
 
+use std::path::Path;
+
 use proto_model::command;
 use proto_model::states::AlertKind;
 use proto_model::states::AlertKind::{
@@ -50,6 +52,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     }
     for volume in state.volumes().filter(|volume| state.copy_policy(volume).is_some() && !volume.is_reverted) {
         of_follower(state, volume, found);
+        found.extend(of_covered(state, volume).map(|it| (format!("backup-empty/{}", volume.key.title()), it)));
         for kind in CopyKind::ALL {
             found.extend(
                 of_volume(state, volume, kind, moment)
@@ -85,6 +88,33 @@ fn of_follower(state: &State, volume: &Volume, found: &mut Conditions) {
         let condition = Condition::new((kind, severity, delay_ms), title.clone(), Some(project), words);
         found.insert(format!("{kind}/{title}"), condition);
     }
+}
+
+/// A backup is empty because the image declares a `VOLUME` below the mount, as PostgreSQL's does up to version 17.
+fn of_covered(state: &State, volume: &Volume) -> Option<Condition> {
+    state.copy_policy(volume)?.backup.as_ref()?;
+    volume.backups.last_good.as_ref().filter(|copy| copy.is_empty_snapshot() && volume.is_live())?;
+    let (title, project) = (volume.key.title(), &volume.key.project);
+    let tasks = state.services_of(project).flat_map(|service| state.tasks_of(&service.key));
+    let (inner, path) = tasks.filter(|task| task.is_wanted() && task.node == volume.key.node).find_map(|task| {
+        let mount = task.container.mounts.iter().find(|mount| mount.volume() == Some(&volume.key.name))?;
+        state.volumes_of(task).into_iter().find_map(|inner| {
+            let (.., path) = inner.key.slot()?;
+            let has_data = state.found(inner.key.node, &inner.docker_name).is_some_and(|found| !found.is_empty);
+            (has_data && Path::new(path).starts_with(&mount.target)).then_some((inner, path))
+        })
+    })?;
+    let words = Words {
+        summary: format!("the backup of volume {title} is empty"),
+        cause: format!("its service writes to {path}, which is an anonymous volume that has no backup"),
+        next: format!(
+            "in the Compose file, mount a volume with `name: {}` at that path, which keeps the data, and give it the \
+             `backup` setting",
+            inner.docker_name
+        ),
+        command: command!("ctl volume list -p {}", project).into(),
+    };
+    Some(Condition::new((BackupFailed, Warning, AT_ONCE), title, Some(project), words))
 }
 
 fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) -> Option<Condition> {
