@@ -1,7 +1,5 @@
 //! The conditions of jobs, standby copies and backups.
 
-use std::path::Path;
-
 use proto_model::command;
 use proto_model::states::AlertKind;
 use proto_model::states::AlertKind::{
@@ -101,7 +99,8 @@ fn of_covered(state: &State, volume: &Volume) -> Option<Condition> {
         state.volumes_of(task).into_iter().find_map(|inner| {
             let (.., path) = inner.key.slot()?;
             let has_data = state.found(inner.key.node, &inner.docker_name).is_some_and(|found| !found.is_empty);
-            (has_data && Path::new(path).starts_with(&mount.target)).then_some((inner, path))
+            let is_below = path.strip_prefix(mount.target.trim_end_matches('/'))?.starts_with('/');
+            (has_data && is_below).then_some((inner, path))
         })
     })?;
     let words = Words {
