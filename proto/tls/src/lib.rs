@@ -32,7 +32,8 @@ struct Offer {
 
 impl SupportedKxGroup for Hybrid {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
-        let ((ml_kem, public), x25519) = (MlKem768::generate_keypair(), X25519.start()?);
+        // X25519 comes first, because it reports a lack of random numbers as an error, and ML-KEM as a panic.
+        let (x25519, (ml_kem, public)) = (X25519.start()?, MlKem768::generate_keypair());
         let share = [&public.to_bytes()[..], x25519.pub_key()].concat();
         Ok(Box::new(Offer { ml_kem, x25519, share }))
     }
@@ -40,7 +41,7 @@ impl SupportedKxGroup for Hybrid {
     fn start_and_complete(&self, share: &[u8]) -> Result<CompletedKeyExchange, Error> {
         let (key, point) = share.split_last_chunk::<X25519_BYTES>().ok_or(INVALID)?;
         let key = EncapsulationKey::<MlKem768>::new(key.try_into().map_err(|_| INVALID)?).map_err(|_| INVALID)?;
-        let ((ciphertext, secret), x25519) = (key.encapsulate(), X25519.start_and_complete(point)?);
+        let (x25519, (ciphertext, secret)) = (X25519.start_and_complete(point)?, key.encapsulate());
         Ok(CompletedKeyExchange {
             group: self.name(),
             pub_key: [&ciphertext[..], &x25519.pub_key].concat(),
