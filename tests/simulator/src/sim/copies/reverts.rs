@@ -144,7 +144,9 @@ impl CopyWorld {
             self.seen.count(Trouble::OlderDataKept);
             self.pass_a_minute()?;
             if !self.disks.set_aside.contains(newer) {
-                return Err("newer_copy_is_kept: it was not set aside".to_owned());
+                let fate =
+                    if self.mirrors.values().any(|held| held.1 == *newer) { "is still in place" } else { "is gone" };
+                return Err(format!("newer_copy_is_kept: it was not set aside, and {fate}"));
             }
         }
         match self.mounted().iter().find(|volume| volume.is_reverted) {
