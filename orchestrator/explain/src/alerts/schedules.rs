@@ -50,7 +50,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     }
     for volume in state.volumes().filter(|volume| state.copy_policy(volume).is_some() && !volume.is_reverted) {
         of_follower(state, volume, found);
-        found.extend(of_covered(state, volume).map(|it| (format!("backup-empty/{}", volume.key.title()), it)));
+        found.extend(of_empty_backup(state, volume).map(|it| (format!("backup-empty/{}", volume.key.title()), it)));
         for kind in CopyKind::ALL {
             found.extend(
                 of_volume(state, volume, kind, moment)
@@ -89,7 +89,7 @@ fn of_follower(state: &State, volume: &Volume, found: &mut Conditions) {
 }
 
 /// A backup is empty because the image declares a `VOLUME` below the mount, as PostgreSQL's does up to version 17.
-fn of_covered(state: &State, volume: &Volume) -> Option<Condition> {
+fn of_empty_backup(state: &State, volume: &Volume) -> Option<Condition> {
     state.copy_policy(volume)?.backup.as_ref()?;
     volume.backups.last_good.as_ref().filter(|copy| copy.is_empty_snapshot() && volume.is_live())?;
     let (title, project) = (volume.key.title(), &volume.key.project);
