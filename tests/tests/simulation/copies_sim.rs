@@ -21,6 +21,12 @@ fn a_first_standby_copy_that_fails_twice_does_not_wait_for_its_interval() {
     all_keep::<CopyWorld>(&[1123]);
 }
 
+/// The backup and the next standby copy begin at the same revision, with the disk's snapshot between them.
+#[test]
+fn a_standby_copy_is_newer_than_a_backup_that_still_runs() {
+    all_keep::<CopyWorld>(&[711, 1557]);
+}
+
 #[test]
 fn a_seed_gives_the_same_run_line_by_line() {
     same_twice::<CopyWorld>(3, 50);

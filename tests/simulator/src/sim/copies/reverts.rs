@@ -66,8 +66,11 @@ impl CopyWorld {
             self.disks.set_aside.extend(self.mirrors.remove(&(mirror.node, mirror.name)).map(|held| held.1));
             self.change(CopyChange::StandbySetAside { set: members.set(), previous: Vec::new() });
         }
-        let generation = target.map_or(self.state.revision(), |mirror| mirror.generation).0;
-        group.volumes().iter().for_each(|volume| self.raise_mark(group.node(), &volume.docker_name, generation));
+        for (name, mark) in self.marks_of(group.volumes()) {
+            // As on an agent, a backup raises a mark only by one, unless it sets the first.
+            let of_backup = if mark == 0 { self.state.revision().0 } else { 0 };
+            self.raise_mark(group.node(), &name, target.map_or(of_backup, |mirror| mirror.generation.0));
+        }
         true
     }
 
@@ -112,8 +115,9 @@ impl CopyWorld {
             self.seen.count(Trouble::StandbyReverted);
             return Ok(());
         }
-        self.say(format_args!("the disk of {node} goes back"));
         (self.host(node).docker.copies, self.disks.marks, self.contents) = snapshot;
+        let (marks, generation) = (self.marks_of(group.volumes()), self.mirrors[&place].0);
+        self.say(format_args!("the disk of {node} goes back to {marks:?}; the copy's generation is {generation}"));
         self.disks.is_reverted = true;
         let containers = Vec::from_iter(self.host(node).docker.containers.keys().cloned());
         if self.rng.chance(500) {
