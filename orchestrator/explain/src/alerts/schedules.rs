@@ -93,15 +93,14 @@ fn of_empty_backup(state: &State, volume: &Volume) -> Option<Condition> {
     state.copy_policy(volume)?.backup.as_ref()?;
     volume.backups.last_good.as_ref().filter(|copy| copy.is_empty_snapshot() && volume.is_live())?;
     let (title, project) = (volume.key.title(), &volume.key.project);
-    let tasks = state.services_of(project).flat_map(|service| state.tasks_of(&service.key));
-    let (inner, path) = tasks.filter(|task| task.is_wanted() && task.node == volume.key.node).find_map(|task| {
-        let mount = task.container.mounts.iter().find(|mount| mount.volume() == Some(&volume.key.name))?;
-        state.volumes_of(task).into_iter().find_map(|inner| {
-            let (.., path) = inner.key.slot()?;
-            let has_data = state.found(inner.key.node, &inner.docker_name).is_some_and(|found| !found.is_empty);
-            let is_below = path.strip_prefix(mount.target.trim_end_matches('/'))?.starts_with('/');
-            (has_data && is_below).then_some((inner, path))
-        })
+    let mut beside = state.volumes_in(project).filter(|inner| inner.key.node == volume.key.node && inner.is_live());
+    let (inner, path) = beside.find_map(|inner| {
+        let (service, _, path) = inner.key.slot()?;
+        let container = &state.service(&service)?.spec.container;
+        let mount = container.mounts.iter().find(|mount| mount.volume() == Some(&volume.key.name))?;
+        let has_data = state.found(inner.key.node, &inner.docker_name).is_some_and(|found| !found.is_empty);
+        let is_below = path.strip_prefix(mount.target.trim_end_matches('/'))?.starts_with('/');
+        (has_data && is_below && !container.covers(path)).then_some((inner, path))
     })?;
     let words = Words {
         summary: format!("the backup of volume {title} is empty"),
