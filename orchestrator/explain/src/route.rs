@@ -109,16 +109,27 @@ pub fn certificate<'a>(state: &'a State, name: &str) -> Option<&'a ManagedCertif
     all.get(name).or_else(|| all.get(&wildcard_of(name)?))
 }
 
-/// The gravest thing that is wrong with it.
+/// The gravest thing that is wrong with it, or else what is worth knowing about its service.
 pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
+    let asleep = || {
+        let cause = "the route's service is sleeping (scaled to zero)";
+        is_asleep(state, key).then(|| verdict(RouteState::Ready, cause, "the next request wakes the service"))
+    };
+    fault(state, all, key, route, now)
+        .or_else(|| of_dependency(state, key, now))
+        .or_else(asleep)
+        .unwrap_or_else(|| verdict(RouteState::Ready, "", &Next::Nothing.to_string()))
+}
+
+fn fault(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route: &Route, now: Wall) -> Option<RouteVerdict> {
     if let Some(obstacle) = all.obstacles.to(route) {
-        return all.inactive(key, obstacle);
+        return Some(all.inactive(key, obstacle));
     } else if let Some(why) = &route.refused {
-        return verdict(
+        return Some(verdict(
             RouteState::Refused,
             why,
             "requests get 503 until the service's routing labels are corrected and applied",
-        );
+        ));
     }
     let (written, route) = (route, &*state.gateway().resolve(route));
     if let Some(why) = &route.refused {
@@ -127,13 +138,13 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
             "requests get 503 until this is fixed. If the route has a mistake, correct it and apply. Otherwise, an \
              admin must run {remedy}"
         );
-        return verdict(RouteState::Refused, why, &next);
+        return Some(verdict(RouteState::Refused, why, &next));
     } else if let Some(service) = state.service(key).filter(|service| service.is_stopped()) {
         let next = format!("requests get 503; {}", super::stopped::why(state, service).next);
-        return verdict(RouteState::Stopped, &super::stopped::reason(state, service), &next);
+        return Some(verdict(RouteState::Stopped, &super::stopped::reason(state, service), &next));
     } else if state.service(key).is_some_and(|one| one.replicas() == 0 && !one.is_global() && !one.is_asleep()) {
         let next = format!("requests get 503; to serve them, run `{}`", command!("ctl scale {}=1", key));
-        return verdict(RouteState::Stopped, &format!("{key} is scaled to 0 replicas"), &next);
+        return Some(verdict(RouteState::Stopped, &format!("{key} is scaled to 0 replicas"), &next));
     }
     let unready = |key: &ServiceKey| {
         let next = format!("requests get 503; see `{}`", command!("ctl why {}", key));
@@ -183,17 +194,6 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         })
         .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
-        .or_else(|| of_dependency(state, key, now))
-        .or_else(|| {
-            is_asleep(state, key).then(|| {
-                verdict(
-                    RouteState::Ready,
-                    "the route's service is sleeping (scaled to zero)",
-                    "the next request wakes the service",
-                )
-            })
-        })
-        .unwrap_or_else(|| verdict(RouteState::Ready, "", &Next::Nothing.to_string()))
 }
 
 /// The cause and next step for a project's first route on which every request fails. Labels may be meant for another proxy.
@@ -205,7 +205,7 @@ pub(super) fn first_unserved(state: &State, project: &ProjectName) -> Option<(St
     let (obstacles, hosts_with_secret, by_host) = (Obstacles::of(state), BTreeSet::new(), BTreeMap::new());
     let all = AllRoutes { obstacles, hosts_with_secret, by_host, hides_foreign_publishers: true };
     own.find_map(|(key, route)| {
-        let RouteVerdict { state: word, cause, next } = route_verdict(state, &all, key, route, state.wall());
+        let RouteVerdict { state: word, cause, next } = fault(state, &all, key, route, state.wall())?;
         let is_unserved = matches!(word, RouteState::Unavailable | RouteState::Refused)
             || word == RouteState::Inactive && !route.from_labels;
         is_unserved.then(|| (format!("the route to {} is {word}: {cause}", key.service), next.into()))
