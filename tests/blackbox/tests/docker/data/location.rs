@@ -14,6 +14,7 @@ fn a_service_runs_where_its_data_is() {
     the_user_chooses_between_copies(&cluster);
     services_that_share_data_are_together(&cluster);
     a_move_follows_the_file_and_can_be_repeated(&cluster);
+    a_drain_that_cannot_end_interrupts_nothing(&cluster);
     data_on_a_lost_host_is_waited_for(&cluster);
 }
 
@@ -117,6 +118,27 @@ fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
     first.ok(&relocate);
     assert_eq!(row(target, "m-db-1").as_deref(), Some("second"));
     first.ok("ctl delete project m --volumes --yes");
+}
+
+/// The volume of `db` could move, but that of `mixed` cannot, because its service also has an anonymous one.
+fn a_drain_that_cannot_end_interrupts_nothing(cluster: &Cluster) {
+    let (first, home) = (&cluster.hosts[0], &cluster.hosts[1]);
+    let services = [mounting("db", &["a:/data"], ""), mounting("mixed", &["b:/data", "/cache"], "")];
+    first.ok("ctl node drain pi; ctl node drain pi-3");
+    first.apply(&(project("d", &services) + "volumes: {a: {}, b: {}}"));
+    first.ok("ctl node activate pi; ctl node activate pi-3");
+    let starts = || home.ok("docker inspect --format '{{.State.Running}} {{.State.StartedAt}}' d-db-1 d-mixed-1");
+    let before = starts();
+    first.refuses("ctl node drain pi-2 --move-volumes", "nothing was changed");
+    assert_eq!(starts(), before);
+
+    put_row(home, "d-db-1", "moved");
+    first.ok("ctl node drain pi-2 --move-volumes --partial; ctl node activate pi-2");
+    let to = host_of(cluster, "d-db-1");
+    assert_ne!(to, 1);
+    assert_eq!(row(&cluster.hosts[to], "d-db-1").as_deref(), Some("moved"));
+    assert_eq!(host_of(cluster, "d-mixed-1"), 1);
+    first.ok("ctl delete project d --volumes --yes");
 }
 
 fn data_on_a_lost_host_is_waited_for(cluster: &Cluster) {
