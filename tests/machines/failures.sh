@@ -127,14 +127,21 @@ cpu_hog() {
   ctl stop hogs/cpu
 }
 
+# How many pages the kernel has taken from a machine's server.
+pages_reclaimed() {
+  on "$1" 'sed -n "s/^pgsteal //p" "/sys/fs/cgroup$(systemctl show --value -p ControlGroup wherry-server)/memory.stat"' | grep .
+}
+
 memory_hog() {
-  local before
+  local before pages
   within 600 "host2 leads" leads 2
   before=$(control_plane 2)
+  pages=$(pages_reclaimed 2)
   has /dev/kmsg on 2 'ls -l /proc/$(systemctl show --value -p MainPID wherry-agent)/fd'
   ctl exec hogs/memory touch /go
   within 900 "the container is killed" has ', out of memory' restart_cause hogs/memory
   within 300 "the host recovers" has_three_nodes
+  [[ $(pages_reclaimed 2) == "$pages" ]] || fail "the kernel has taken pages from the server"
   [[ $(control_plane 2) == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
   on 2 'journalctl --grep "stalls for lack|Out of memory" || true'
 }

@@ -12,13 +12,14 @@ use crate::args::Shell;
 use crate::complete;
 use crate::exit::{Failure, cannot};
 
-const UNITS: [(&str, &str); 4] = [
+const UNITS: [(&str, &str); 5] = [
     ("etc/systemd/system/wherry-server.service", include_str!("../../../../packaging/systemd/wherry-server.service")),
     ("etc/systemd/system/wherry-agent.service", include_str!("../../../../packaging/systemd/wherry-agent.service")),
     (
         "etc/systemd/system/wherry-dataplane.service",
         include_str!("../../../../packaging/systemd/wherry-dataplane.service"),
     ),
+    ("etc/systemd/system/wherry.slice", include_str!("../../../../packaging/systemd/wherry.slice")),
     // An administrator's own drop-in comes later in the alphabet, and so overrides this one.
     (
         "etc/systemd/system/system.slice.d/10-wherry.conf",
