@@ -191,6 +191,10 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(file) = arguments.metrics_file {
         server.write_metrics(file);
     }
+    // Only the unit raises the limit on locked memory far enough.
+    if std::env::var_os("NOTIFY_SOCKET").is_some() {
+        server.lock_pages();
+    }
     sd_notify::notify(&[NotifyState::Ready])?;
     tokio::select! {
         error = server.lost() => {

@@ -3,13 +3,19 @@
 # The steps in which one of three servers fails, or is starved by a container. Each needs `three_servers` before it.
 : "${here:?}" "${work:?}" "${tarball:?}" "${slowdown:?}"
 
+locked_kib() {
+  on "$1" 'cat "/proc/$(systemctl show --value -p MainPID wherry-server)/status"' | awk '/^VmLck:/ { print $2 }'
+}
+
 three_servers() {
   start_receiver
   power_on 3
   ctl cluster init root@host1 --from "$tarball"
   ctl cluster settings --lost-after 60s
   until_booted 3
+  [[ $(locked_kib 1) == 0 ]] || fail "a single server has locked memory"
   ctl cluster add root@host2 root@host3 --server --from "$tarball"
+  (($(locked_kib 1) > 0)) || fail "the first server has not locked its program"
 }
 
 # The number of the machine that runs a service's one ready replica.
@@ -127,21 +133,21 @@ cpu_hog() {
   ctl stop hogs/cpu
 }
 
-# How many pages the kernel has taken from a machine's server.
-pages_reclaimed() {
-  on "$1" 'sed -n "s/^pgsteal //p" "/sys/fs/cgroup$(systemctl show --value -p ControlGroup wherry-server)/memory.stat"' | grep .
+# How often a machine's server has waited for a page of its program, and how many pages the kernel has taken from it.
+paging() {
+  on "$1" 'grep -E "^(pgmajfault|pgsteal) " "/sys/fs/cgroup$(systemctl show --value -p ControlGroup wherry-server)/memory.stat"'
 }
 
 memory_hog() {
   local before pages
   within 600 "host2 leads" leads 2
   before=$(control_plane 2)
-  pages=$(pages_reclaimed 2)
+  pages=$(paging 2)
   has /dev/kmsg on 2 'ls -l /proc/$(systemctl show --value -p MainPID wherry-agent)/fd'
   ctl exec hogs/memory touch /go
   within 900 "the container is killed" has ', out of memory' restart_cause hogs/memory
   within 300 "the host recovers" has_three_nodes
-  [[ $(pages_reclaimed 2) == "$pages" ]] || fail "the kernel has taken pages from the server"
+  [[ $(paging 2) == "$pages" ]] || fail "the server has lost pages: from $pages to $(paging 2)"
   [[ $(control_plane 2) == "$before" ]] || fail "a lack of memory has disturbed the servers: $(ctl events)"
   on 2 'journalctl --grep "stalls for lack|Out of memory" || true'
 }

@@ -51,6 +51,7 @@ const RENEWED_WITHIN: Duration = Duration::from_secs(2);
 
 mod joining;
 mod listeners;
+mod locked_pages;
 
 pub use joining::{Join, JoinError};
 
@@ -398,6 +399,12 @@ impl RunningServer {
     /// Starts writing Prometheus metrics to `file`.
     pub fn write_metrics(&mut self, file: PathBuf) {
         self.tasks.push(tokio::spawn(metrics::keep(self.raft.clone(), file, self.stop.clone())));
+    }
+
+    /// Locks the program's pages in memory as soon as the cluster has a second server.
+    pub fn lock_pages(&mut self) {
+        let (stop, locking) = (self.stop.clone(), locked_pages::lock_when_replicated(self.raft.state()));
+        self.tasks.push(tokio::spawn(async move { stop.run_until_cancelled(locking).await.unwrap_or_default() }));
     }
 
     /// Looks for the other servers at these addresses too, in case their recorded ones have changed.
