@@ -20,6 +20,7 @@ fn seeds_that_failed_once_do_not_fail_again() {
         1918, // The layout took a task with data for movable, in the plan that created it.
         2265, // An old completed task kept a service of its release off the only node.
         3338, // A rollback did not name the lost node of a completed task.
+        6782, // Writers that overlap stayed on one node after an update.
         8615, // A failed update hid why its task cannot start now.
         9391, // A lost node held up the update of a global service.
     ]);

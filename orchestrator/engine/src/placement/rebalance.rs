@@ -23,7 +23,8 @@ pub const TARGETS_MAX: usize = 32;
 pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
     let mut balance = Balance::of(state, state.services().map(|service| &**service), only);
     let coupled = sharing_a_network_namespace(state);
-    let is_free = |s: &Service| !s.is_updating() && moves_without_outage(s) && !coupled.contains(&s.key);
+    let is_free =
+        |s: &Service| !s.is_updating() && is_movable(s) && !moves::stops_first(s) && !coupled.contains(&s.key);
     for by_totals in [false, true] {
         state.services().filter(|s| is_free(s)).for_each(|service| balance.spread(service, by_totals));
     }
@@ -33,7 +34,9 @@ pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
 /// The moves that spread a service again when its update ends. A node without room for the old and the new task at
 /// once has lost its replica to another node. Only tasks that were created since `began` move.
 pub(crate) fn after_update(state: &State, service: &Service, began: Time) -> BTreeMap<TaskId, NodeId> {
-    if service.replicas() < 2 || !moves_without_outage(service) {
+    // Writers that overlap in an update do not in a move. That is no outage here: the crowded node keeps a replica.
+    let has_overlapped = service.spec.overlap_writers && state.stop_first(service).is_none();
+    if service.replicas() < 2 || !is_movable(service) || (moves::stops_first(service) && !has_overlapped) {
         return BTreeMap::new();
     }
     let mut balance = Balance { created_since: began, ..Balance::of(state, std::iter::once(service), None) };
@@ -42,9 +45,9 @@ pub(crate) fn after_update(state: &State, service: &Service, began: Time) -> BTr
     balance.moves
 }
 
-fn moves_without_outage(service: &Service) -> bool {
+fn is_movable(service: &Service) -> bool {
     let is_job = service.spec.restart == proto_model::spec::RestartPolicy::No;
-    service.is_active() && !is_job && !service.is_global() && !moves::stops_first(service)
+    service.is_active() && !is_job && !service.is_global()
 }
 
 fn sharing_a_network_namespace(state: &State) -> BTreeSet<ServiceKey> {
