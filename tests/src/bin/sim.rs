@@ -24,7 +24,7 @@ use tests::sim::sync::SyncWorld;
 use tests::sim::trace::Trace;
 
 const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --clocks | --causes \
-    | --clones | --server-clones | --rewinds | --sync | --commands] \
+    | --clusters | --clones | --server-clones | --rewinds | --sync | --commands] \
     ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
 /// Of so many seeds one is run through the simulators of several servers, of data, of copies, of commits and of
 /// priorities, too.
@@ -40,6 +40,7 @@ struct Args {
     seed: Option<u64>,
     trace: bool,
     keep_going: bool,
+    clusters: bool,
     council: bool,
     data: bool,
     copies: bool,
@@ -72,6 +73,7 @@ fn main() -> ExitCode {
             Some(seed) if args.causes => one::<CauseWorld>(seed, args.trace),
             Some(seed) if args.sync => one::<SyncWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
+            None if args.clusters => all::<World>(&args, args.seeds),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
             None if args.copies => all::<CopyWorld>(&args, args.seeds),
@@ -106,6 +108,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--seed" => args.seed = Some(number()?),
             "--trace" => args.trace = true,
             "--keep-going" => args.keep_going = true,
+            "--clusters" => args.clusters = true,
             "--council" => args.council = true,
             "--data" => args.data = true,
             "--copies" => args.copies = true,
