@@ -40,6 +40,7 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "order" if value == "stop-first" => spec.update.order = Some(UpdateOrder::StopFirst),
             "overlap" => spec.overlap_updates = parse(value)?,
             "overlap-writers" => spec.overlap_writers = parse(value)?,
+            "shared-storage" => spec.shared_storage.extend([value.to_owned()]),
             "parallelism" => spec.update.parallelism = parse(value)?,
             "delay" => spec.update.delay_ms = ms(value)?,
             "monitor" => spec.update.monitor_ms = ms(value)?,

@@ -34,7 +34,7 @@ pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
 /// The moves that spread a service again when its update ends. A node without room for the old and the new task at
 /// once has lost its replica to another node. Only tasks that were created since `began` move.
 pub(crate) fn after_update(state: &State, service: &Service, began: Time) -> BTreeMap<TaskId, NodeId> {
-    // Writers that overlap in an update do not in a move. That is no outage here: the crowded node keeps a replica.
+    // Writers that overlap in an update do not in a move. Such a move waits until another replica serves.
     let has_overlapped = service.spec.overlap_writers && state.stop_first(service).is_none();
     if service.replicas() < 2 || !is_movable(service) || (moves::stops_first(service) && !has_overlapped) {
         return BTreeMap::new();

@@ -6,7 +6,7 @@ use proto_model::revision::Time;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;
-use super::slots::{SlotTasks, Slots, done_at};
+use super::slots::{SlotTasks, Slots, done_at, serves};
 use super::worklist::Worklist;
 use crate::model::{Service, Task};
 use crate::placement::moves::{active_on, cause, evicts, retry_at, stops_first};
@@ -18,7 +18,7 @@ use crate::state::State;
 /// Called by `replicas` for each replicated service. Slots with an outdated task are left to `rollout`.
 pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>) {
     let state = draft.state;
-    let mut budget = None;
+    let (mut budget, mut serving) = (None, None);
     for (_, tasks) in slots.iter().filter(|(slot, t)| slot.0 <= service.replicas() && t.outdated.is_empty()) {
         let Some(task) = tasks.current.first().filter(|t| !draft.liveness_changed.contains(&t.node)) else { continue };
         let Some(reason) = cause(state, service, task) else { continue };
@@ -26,6 +26,14 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
         if let Some(next) = tasks.current.iter().find(|t| cause(state, service, t).is_none()) {
             if target.is_some() && next.setback.is_some() {
                 draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::MoveFailed);
+            }
+            continue;
+        }
+        // An even spread is not worth an outage.
+        let serving = serving.get_or_insert_with(|| serving_slots(state, service, slots));
+        if target.is_some() && stops_first(service) && serves(state, task) && *serving <= 1 {
+            if service.replicas() == 1 {
+                draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::ScaledDown { replicas: 1 });
             }
             continue;
         }
@@ -41,6 +49,7 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
         match placed {
             Ok(node) => {
                 *budget = budget.saturating_sub(1);
+                *serving = serving.saturating_sub(serves(state, task).into());
                 draft.placer.take(node, service);
                 let mut requires = draft.requires_node(service, node);
                 requires.push(Requires::Task(task.id, task.modified));
@@ -67,6 +76,11 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
             }
         }
     }
+}
+
+fn serving_slots(state: &State, service: &Service, slots: &Slots<'_>) -> usize {
+    let kept = slots.iter().filter(|(slot, _)| slot.0 <= service.replicas());
+    kept.filter(|(_, tasks)| tasks.current_and_outdated().any(|task| serves(state, task))).count()
 }
 
 fn drain_ms(service: &Service, slots: &Slots<'_>, task: &Task) -> u64 {

@@ -74,7 +74,8 @@ fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Sl
         replace_lost(draft, service, set, slot, tasks);
     } else {
         let is_in_the_way = |t: &&Task| !t.fenced_off && !draft.state.has_abandoned_volumes(t);
-        let waits_for_stop = tasks.stop_first(service).is_some() && tasks.stopping.iter().any(is_in_the_way);
+        let stops_first = tasks.stop_first(service).is_some() || crate::placement::moves::stops_first(service);
+        let waits_for_stop = stops_first && tasks.stopping.iter().any(is_in_the_way);
         // A node whose agent has died counts as up for a while.
         let silent = tasks.stopping.iter().rfind(|t| t.fenced_off).map(|t| t.node);
         if open && !waits_for_stop {
