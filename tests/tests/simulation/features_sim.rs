@@ -17,6 +17,7 @@ fn every_promise_is_kept_and_every_pair_of_features_occurs() {
 fn seeds_that_failed_once_do_not_fail_again() {
     all_keep::<FeatureWorld>(&[
         286,  // A rebalancing drove out a service that keeps away from one that can sleep.
+        1479, // A writer did not make way, because no other replica served.
         1918, // The layout took a task with data for movable, in the plan that created it.
         2265, // An old completed task kept a service of its release off the only node.
         3338, // A rollback did not name the lost node of a completed task.

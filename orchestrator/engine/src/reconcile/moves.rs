@@ -29,9 +29,10 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
             }
             continue;
         }
-        // An even spread is not worth an outage.
+        // An even spread is not worth an outage. A service with a layout may be making way for one that has no node.
         let serving = serving.get_or_insert_with(|| serving_slots(state, service, slots));
-        if target.is_some() && stops_first(service) && serves(state, task) && *serving <= 1 {
+        let spreads_writers = target.is_some() && service.spec.overlap_writers && stops_first(service);
+        if spreads_writers && serves(state, task) && *serving <= 1 && draft.layout(service).is_none() {
             if service.replicas() == 1 {
                 draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::ScaledDown { replicas: 1 });
             }
