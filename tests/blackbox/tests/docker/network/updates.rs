@@ -1,5 +1,6 @@
 //! A client that looked a name up once loses nothing in updates, also when the old container must stop first.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -29,16 +30,16 @@ fn no_request_to_the_service_address_fails_though_the_program_is_slow_to_listen(
     let targets =
         [(resolve(&client, "a")[0], 8080), (resolve(&client, "b")[0], 8080), (gateway, 8001), (gateway, 8002)];
     let ask = |target| client.net.enter(|| get_within(target, "/", PATIENCE));
-    let all_answer =
-        |release| targets.iter().all(|to| ask(*to).is_ok_and(|body| body.starts_with(&format!("r{release},"))));
-    until_true("all listen", || all_answer(0));
-    let done = AtomicBool::new(false);
+    until_true("all listen", || targets.iter().all(|to| ask(*to).is_ok_and(|body| body.starts_with("r0,"))));
+    let (done, answers) = (AtomicBool::new(false), targets.map(|_| Mutex::new(String::new())));
+    let all_have = |release: &str| answers.iter().all(|last| last.lock().expect("a lock").starts_with(release));
     std::thread::scope(|scope| {
-        for target in targets {
+        for (target, last) in targets.into_iter().zip(&answers) {
             let done = &done;
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
-                    ask(target).expect("every request is answered");
+                    let answer = ask(target).expect("every request is answered");
+                    *last.lock().expect("a lock") = answer;
                     std::thread::sleep(Duration::from_millis(5));
                 }
             });
@@ -46,7 +47,8 @@ fn no_request_to_the_service_address_fails_though_the_program_is_slow_to_listen(
         let updates = scope.spawn(|| {
             for release in 1..=amount("WHERRY_UPDATES", 2) {
                 host.apply(&manifest(release));
-                until_true("the new release answers", || all_answer(release));
+                // A client waits for its next SYN. If updates followed each other sooner, each SYN could meet one.
+                until_true("the new release has answered each client", || all_have(&format!("r{release},")));
             }
         });
         let updated = updates.join();
