@@ -36,6 +36,7 @@ pub(super) struct Draft<'a> {
     pub(super) chosen: Chosen,
     searched: BTreeMap<ProjectName, SearchBudget>,
     preempted: BTreeSet<TaskId>,
+    stopped: BTreeSet<TaskId>,
     /// The last service for which no node could be freed.
     without_victims: Option<(ServiceKey, Evict)>,
     pub(super) plan: Plan,
@@ -55,6 +56,7 @@ impl<'a> Draft<'a> {
             overlapping: Vec::new(),
             chosen: Chosen::new(),
             preempted: BTreeSet::new(),
+            stopped: BTreeSet::new(),
             searched: BTreeMap::new(),
             without_victims: None,
             dependencies_met: BTreeSet::new(),
@@ -68,7 +70,9 @@ impl<'a> Draft<'a> {
         if let Change::CreateTask { service, slot, node } | Change::PrepareTask { service, slot, node, .. } = &change {
             self.chosen.insert((service.clone(), *slot), *node);
         }
-        if !self.is_full() {
+        // Several rules can have a reason to stop one task. The first counts.
+        let is_repeated = matches!(&change, Change::StopTask { task, .. } if !self.stopped.insert(*task));
+        if !self.is_full() && !is_repeated {
             self.plan.changes.push(Planned { change, requires, reason });
         }
     }
