@@ -57,7 +57,10 @@ fn must_run_alone(service: &Service, tasks: &SlotTasks<'_>) -> bool {
 fn stop_stranded(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks<'_>) {
     let Some(successor) = tasks.current.last().filter(|_| must_run_alone(service, tasks)) else { return };
     let state = draft.state;
-    for stranded in tasks.lost.iter().filter(|task| task.id < successor.id && state.is_stranded(task)) {
+    // A stop-first update does not wait for it.
+    let is_replaced = tasks.stop_first(service).is_some() && !successor.is_prepared_only();
+    let earlier = tasks.lost.iter().chain(tasks.outdated.iter().filter(|_| is_replaced));
+    for stranded in earlier.filter(|task| task.id < successor.id && state.is_stranded(task)) {
         let requires = [successor, stranded].map(|task| Requires::Task(task.id, task.modified)).into();
         let reason = Reason::EngineDown { node: stranded.node };
         draft.change(Change::StopTask { task: stranded.id, drain_ms: 0 }, requires, reason);
