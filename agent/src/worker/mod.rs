@@ -159,9 +159,8 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
                 Err(_) => break,
             },
             Ok(()) = endpoints.changed(), if awaits_table => {
-                awaits_table = false;
                 if let Some(set) = &worker.set {
-                    worker.memory.note_reported(set.node, &endpoints.borrow());
+                    awaits_table = !worker.memory.note_reported(set.node, &endpoints.borrow());
                 }
             }
             Some(event) = inbox.recv() => worker.apply(event),

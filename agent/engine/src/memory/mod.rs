@@ -52,6 +52,9 @@ pub struct Memory {
     /// Set while the agent has only its saved assignments.
     #[serde(skip)]
     pub old_list: Option<old_list::OldList>,
+    /// A server's list has replaced the saved one since the last fold.
+    #[serde(skip)]
+    pub is_first_list: bool,
     /// The incarnation and sequence that the servers had of each task when the agent reached them, until compared.
     #[serde(skip)]
     pub heard: BTreeMap<TaskId, (u32, u64)>,
@@ -254,6 +257,7 @@ impl Memory {
             return;
         }
         self.doubt_tasks(set, observed);
+        self.add_first_tasks(set);
         for (id, assignment) in &set.tasks {
             let floor = self.floor;
             let task = self.tasks.entry(*id).or_insert_with(|| TaskMemory::above(floor));

@@ -9,7 +9,7 @@ use proto_model::id::{NodeId, TaskId};
 use proto_model::revision::{Time, Wall};
 use std::collections::BTreeSet;
 
-use super::{Memory, SEQUENCE_GAP};
+use super::{Memory, SEQUENCE_GAP, TaskMemory};
 use crate::observed::{Container, Observed};
 
 /// How long starts wait for a server after the agent's start, in case their tasks have moved since the list was saved.
@@ -30,13 +30,28 @@ impl Memory {
 
     /// A server has sent a list.
     pub fn trust_list(&mut self) {
-        self.old_list = None;
+        self.is_first_list |= self.old_list.take().is_some();
     }
 
-    /// Notes what the servers have heard from this node. `table` is the first that a server sends.
-    pub fn note_reported(&mut self, node: NodeId, table: &EndpointTable) {
+    /// Notes what the servers have heard from this node. Call it with each table that they send until it returns true:
+    /// a table has no task of a node that still counts as down.
+    pub fn note_reported(&mut self, node: NodeId, table: &EndpointTable) -> bool {
         let own = table.services.values().flat_map(|service| &service.endpoints).filter(|one| one.node == node);
         self.heard = own.map(|one| (one.task, (one.incarnation, one.sequence))).collect();
+        !self.heard.is_empty()
+    }
+
+    /// The new tasks of a server's first list may have run here in a forgotten past. Their reports must not have the
+    /// same numbers again, or neither side would notice. A later restart must still overtake them.
+    pub(super) fn add_first_tasks(&mut self, set: &AssignmentSet) {
+        if !std::mem::take(&mut self.is_first_list) {
+            return;
+        }
+        let mut first = TaskMemory::above(self.floor);
+        first.status.sequence = SEQUENCE_GAP / 2;
+        for id in set.tasks.keys() {
+            self.tasks.entry(*id).or_insert_with(|| first.clone());
+        }
     }
 
     /// Overtakes the reports that this memory has lost, or else the servers would ignore the next ones as stale.

@@ -94,7 +94,7 @@ pub struct Agent {
     pub snapshot: Option<Disk>,
     /// How often its disk went back to such a copy.
     pub reverts: u64,
-    /// This process has had a table from a server.
+    /// This process has had a table from a server that lists its node, or needs none.
     pub has_table: bool,
     /// Conditions told last.
     pub told: Option<NodeConditions>,

@@ -264,9 +264,7 @@ impl World {
             Down::Assignments(set) => self.accept_set(agent, set),
             Down::Endpoints(table) => {
                 if may_replace(&table, &body.table) {
-                    if !std::mem::replace(&mut body.has_table, true) {
-                        body.memory.note_reported(body.info.id, &table);
-                    }
+                    body.has_table = body.has_table || body.memory.note_reported(body.info.id, &table);
                     body.table = Arc::clone(&table);
                     body.disk.endpoints = Some(table);
                     self.facts.push(Fact::Named { agent });
