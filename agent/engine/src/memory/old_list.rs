@@ -48,7 +48,8 @@ impl Memory {
             return;
         }
         let mut first = TaskMemory::above(self.floor);
-        first.status.sequence = SEQUENCE_GAP / 2;
+        // There is nothing to report yet.
+        (first.status.sequence, first.reported) = (SEQUENCE_GAP / 2, SEQUENCE_GAP / 2);
         for id in set.tasks.keys() {
             self.tasks.entry(*id).or_insert_with(|| first.clone());
         }

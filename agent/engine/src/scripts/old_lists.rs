@@ -85,6 +85,21 @@ fn removals_wait_for_a_server() {
 }
 
 #[test]
+fn a_forgotten_task_is_not_reported_with_the_same_numbers_again() {
+    let forgotten = running().memory.tasks[&DB].status.clone();
+    let mut world = World::new();
+    boot(&mut world);
+    world.memory.trust_list();
+    world.assign(assignment(1, "db", 1, "db"));
+    for _ in 0..2 {
+        assert!(starts(&mut world));
+        world.succeed(DB);
+    }
+    assert_eq!(steps(&mut world), []);
+    assert!(world.memory.tasks[&DB].status.supersedes(&forgotten));
+}
+
+#[test]
 fn reports_overtake_those_that_the_agent_has_forgotten() {
     for (heard, is_reverted) in [((1, 2), false), ((4, 900), false), ((40, 900), true), ((1, 5_000), true)] {
         let mut world = running();
