@@ -127,6 +127,9 @@ pub struct TaskMemory {
     /// A Docker call had an unknown outcome. The task takes no step until it is observed again.
     #[serde(skip)]
     pub outcome_unknown: bool,
+    /// The agent remembers no report with a lower sequence. Zero, unless the task came with a server's first list.
+    #[serde(skip)]
+    pub first_sequence: u64,
     /// Sequence of the last status handed to the reporter.
     #[serde(skip)]
     pub reported: u64,

@@ -47,9 +47,9 @@ impl Memory {
         if !std::mem::take(&mut self.is_first_list) {
             return;
         }
-        let mut first = TaskMemory::above(self.floor);
-        // There is nothing to report yet.
-        (first.status.sequence, first.reported) = (SEQUENCE_GAP / 2, SEQUENCE_GAP / 2);
+        let first_sequence = SEQUENCE_GAP / 2;
+        let mut first = TaskMemory { first_sequence, reported: first_sequence, ..TaskMemory::above(self.floor) };
+        first.status.sequence = first_sequence;
         for id in set.tasks.keys() {
             self.tasks.entry(*id).or_insert_with(|| first.clone());
         }
@@ -62,8 +62,9 @@ impl Memory {
         let mut has_lost = false;
         for (id, task) in &self.tasks {
             let Some((incarnation, sequence)) = self.heard.remove(id) else { continue };
+            let is_remembered = (task.first_sequence..=task.status.sequence).contains(&sequence);
             has_lost |= incarnation > task.status.incarnation.saturating_add(task.gap)
-                || incarnation >= task.status.incarnation.max(1) && sequence > task.status.sequence;
+                || incarnation >= task.status.incarnation.max(1) && !is_remembered;
         }
         if has_lost && !std::mem::replace(&mut self.is_reverted, true) {
             self.floor = self.floor.max(Memory::after_loss(wall, highest).floor);

@@ -97,6 +97,9 @@ fn a_forgotten_task_is_not_reported_with_the_same_numbers_again() {
     }
     assert_eq!(steps(&mut world), []);
     assert!(world.memory.tasks[&DB].status.supersedes(&forgotten));
+    world.memory.heard.insert(DB, (forgotten.incarnation, forgotten.sequence));
+    steps(&mut world);
+    assert!(world.memory.is_reverted);
 }
 
 #[test]
